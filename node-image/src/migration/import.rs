@@ -106,6 +106,11 @@ pub(crate) fn begin(
     slots: SlotSet,
     token: impl FnOnce(&mut Core) -> AnswerToken,
 ) -> Result<AnswerToken, CommandError> {
+    // Nothing that the source could wait for: it is told at once, and whoever gave the order can
+    // name the node that serves now.
+    if core.replication.is_replica() || core.routing.lame {
+        return Err(CommandError::new("ERR this node is no primary that could take slots"));
+    }
     let foreign = |slot| core.routing.owner(slot).is_none_or(|owner| owner.id != source);
     if let Some(slot) = slots.iter().find(|slot| foreign(*slot)) {
         return Err(CommandError::text(format!("ERR slot {slot} is not owned by {source}")));

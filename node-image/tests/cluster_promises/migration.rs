@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::key_slot;
+use holdfast_wire::state::NodeRole;
 
 use crate::client::{ClusterClient, text};
 use crate::nodes::{Cluster, PATIENCE, redis_cli, until};
@@ -228,6 +229,17 @@ fn a_job_to_a_dead_target_fails_with_its_reason_and_the_source_goes_on_serving()
     };
     assert!(!reason.is_empty());
     assert!(cluster.nodes[0].state().slots.contains(&(0, 5460)));
+}
+
+/// The story: a target was killed, replaced and started again. As a replica it had keys of the slots
+/// on their way and said for a minute that it was still deleting them; no other move could begin.
+#[test]
+fn a_replica_takes_no_slots_and_says_so_at_once() {
+    let cluster = Cluster::create(3, 1, &[]);
+    let replica = &cluster.nodes[4];
+    until("it is a replica", || (replica.state().role == NodeRole::Replica).then_some(()));
+    let order = format!("HOLDFAST TAKEIN {} 0 10", cluster.nodes[0].id());
+    assert!(replica.ask(&order).contains("no primary that could take slots"));
 }
 
 #[test]
