@@ -23,7 +23,7 @@ impl Node {
         let Some(peer) = self.peers.get(&header.sender) else { return };
         let claimer = if peer.is_replica { peer.primary } else { Some(header.sender) };
         let Some(claimer) = claimer else { return };
-        if self.slots.of(claimer) == header.slots {
+        if self.slots.are_of(&header.slots, claimer) {
             return;
         }
         if claimer == header.sender {

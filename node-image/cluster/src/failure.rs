@@ -57,7 +57,7 @@ impl Node {
         let now = self.now;
         let mut stuck = Vec::new();
         let mut silent = Vec::new();
-        for (id, peer) in &self.peers {
+        for (id, peer) in self.peers.iter() {
             let Some(sent) = peer.ping_sent else { continue };
             let quiet = now.since(sent).min(now.since(peer.heard));
             let link = peer.link.and_then(|link| self.links.get(&link));

@@ -7,8 +7,6 @@
 //!
 //! Not known here: what a command gets then; see `route.rs`.
 
-use holdfast_wire::id::NodeId;
-
 use crate::event::Millis;
 use crate::lease::Lease;
 use crate::node::Node;
@@ -40,33 +38,21 @@ impl Health {
 impl Node {
     /// A short silence is enough to replace somebody, but not to tell our clients that the cluster
     /// is down: mostly it has a replica, or comes back. Until the node timeout it counts as there.
-    fn is_gone(&self, id: NodeId) -> bool {
-        let silent_ms = |peer: &Peer| self.now.since(peer.heard);
-        self.peers.get(&id).is_some_and(|peer| {
-            !peer.well() && (peer.refused || silent_ms(peer) > self.config.node_timeout_ms)
-        })
-    }
-
-    /// True when the majority of voters is within reach.
-    fn majority_reachable(&self) -> bool {
-        let known = |id| id == self.id || self.peers.contains_key(&id);
-        let reaches = |id: &NodeId| known(*id) && !self.is_gone(*id);
-        self.slots.owners().filter(reaches).count() >= self.majority()
-    }
-
-    fn covered(&self) -> bool {
-        !self.config.require_full_coverage
-            || (self.slots.is_complete() && !self.slots.owners().any(|owner| self.is_gone(owner)))
+    fn is_gone(&self, peer: &Peer) -> bool {
+        !peer.well() && (peer.refused || self.now.since(peer.heard) > self.config.node_timeout_ms)
     }
 
     pub(crate) fn judge_health(&mut self) {
         let now = self.now;
-        let majority = self.majority_reachable();
+        let gone = self.peers.iter().filter(|(_, peer)| self.is_gone(peer));
+        let voters_gone = gone.filter(|(id, _)| self.slots.has_slots(**id)).count();
+        let majority = self.slots.size() - voters_gone >= self.majority();
+        let is_covered = self.slots.is_complete() && voters_gone == 0;
         // Only who served, in this life or the one before, can have clients with an old view.
         if !majority && (self.health.served || self.had_slots_at_start) {
             self.health.minority_at = Some(now);
         }
-        let ok = majority && self.covered();
+        let ok = majority && (is_covered || !self.config.require_full_coverage);
         if ok == self.health.ok {
             return;
         }

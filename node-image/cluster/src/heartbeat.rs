@@ -153,7 +153,7 @@ impl Node {
         let mut news: Vec<NodeId> = Vec::new();
         let mut by_lot: Vec<NodeId> = Vec::new();
         let mut chosen: Vec<NodeId> = Vec::new();
-        for (id, peer) in &self.peers {
+        for (id, peer) in self.peers.iter() {
             // A node tells nothing about the receiver to itself.
             if Some(*id) == to || peer.ip.is_none() {
                 continue;

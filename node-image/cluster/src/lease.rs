@@ -35,17 +35,18 @@
 //! There are no leases with fewer than three voters or with a voter that does not know them.
 //! Not known here: what waits while leave is missing; see the shell.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use holdfast_wire::bus::lease::{self, Step};
 use holdfast_wire::id::NodeId;
+use smallvec::SmallVec;
 
 use crate::event::{LinkId, Millis};
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::{Far, Kind, Peer};
 use crate::ready::{LogLevel, Send};
+use crate::roll::Roll;
 use crate::votes::HOLD_OURS_MS;
 
 /// A primary asks so many times within the time of a lease.
@@ -85,9 +86,9 @@ impl Lease {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leases {
     /// As a primary: when the question was sent that this voter granted last.
-    grants: BTreeMap<NodeId, Millis>,
+    grants: Roll<NodeId, Millis>,
     /// The same for those who take this node for the owner of its slots, granted or not.
-    known: BTreeMap<NodeId, Millis>,
+    known: Roll<NodeId, Millis>,
     pub(crate) next_ask: Millis,
     /// Until when a majority, this node among them, takes it for the owner of its slots: as of the
     /// last look, for answers only prolong it, and whatever may shorten it is followed by a look.
@@ -104,7 +105,7 @@ pub(crate) struct Leases {
     /// As a primary that gave its leave back: until when it may still say what it has written.
     parting: Millis,
     /// As a voter: until when each primary may have my leave.
-    given: BTreeMap<NodeId, Millis>,
+    given: Roll<NodeId, Millis>,
     /// How many voters there are, and when that was last seen. While slots have no owner (a
     /// replaced primary spoke before its successor did) it does not shrink, for a while.
     size: usize,
@@ -132,15 +133,14 @@ impl Node {
 
     /// The cluster has leases: enough voters, and each knows them or was not heard yet.
     fn has_leases(&self) -> bool {
-        let knows = |id: NodeId| match self.peers.get(&id) {
-            Some(peer) => match peer.kind {
-                Kind::Foreign => false,
-                Kind::Ours => peer.leases.unwrap_or(true),
-                Kind::Unknown => true,
-            },
-            None => true,
+        let knows = |peer: &Peer| match peer.kind {
+            Kind::Foreign => false,
+            Kind::Ours => peer.leases.unwrap_or(true),
+            Kind::Unknown => true,
         };
-        self.lease_ms() > 0 && self.leases.size >= 3 && self.slots.owners().all(knows)
+        let all_know =
+            self.peers.iter().all(|(id, peer)| knows(peer) || !self.slots.has_slots(*id));
+        self.lease_ms() > 0 && self.leases.size >= 3 && all_know
     }
 
     /// This node is a primary with slots by all that it has said so far: a claim that is not
@@ -222,9 +222,9 @@ impl Node {
     }
 
     /// Until when so many of the other voters' answers hold together.
-    fn holds_until(&self, answers: &BTreeMap<NodeId, Millis>, needed: usize) -> Millis {
+    fn holds_until(&self, answers: &Roll<NodeId, Millis>, needed: usize) -> Millis {
         let of_voters = answers.iter().filter(|(id, _)| self.slots.has_slots(**id));
-        let mut sent: Vec<Millis> = of_voters.map(|(_, sent)| *sent).collect();
+        let mut sent: SmallVec<[Millis; 16]> = of_voters.map(|(_, sent)| *sent).collect();
         let Some(older) = sent.len().checked_sub(needed).filter(|_| needed > 0) else {
             return Millis(0);
         };
@@ -313,9 +313,7 @@ impl Node {
             Step::Know
         };
         if step == Step::Grant {
-            let until = self.now.plus(promise_ms(lease_ms));
-            let given = self.leases.given.entry(asked.sender).or_insert(until);
-            *given = until.max(*given);
+            self.leases.given.raise(asked.sender, self.now.plus(promise_ms(lease_ms)));
         }
         let answer = self.lease_packet_of(step, asked.asked_at_ms, asked.config_epoch, lease_ms);
         self.send_lease(link, &answer);
@@ -364,14 +362,10 @@ impl Node {
         // What a voter granted for less than a lease counts for less.
         let missing = self.lease_ms().saturating_sub(u64::from(answer.lease_ms));
         let counts_from = Millis(asked_at.0.saturating_sub(missing));
-        let note = |answers: &mut BTreeMap<NodeId, Millis>| {
-            let sent = answers.entry(answer.sender).or_insert(counts_from);
-            *sent = counts_from.max(*sent);
-        };
-        note(&mut self.leases.known);
+        self.leases.known.raise(answer.sender, counts_from);
         self.leases.news = true;
         if answer.step == Step::Grant {
-            note(&mut self.leases.grants);
+            self.leases.grants.raise(answer.sender, counts_from);
         }
     }
 

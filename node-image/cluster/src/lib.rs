@@ -53,6 +53,7 @@ mod pulse;
 pub mod ready;
 mod replica_migration;
 mod rng;
+mod roll;
 pub mod route;
 mod stranger;
 pub mod transit;

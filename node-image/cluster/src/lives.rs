@@ -74,6 +74,7 @@ impl Node {
         if first == Some(boot) || self.config.is(Mutant::HearsEveryLife) {
             return true;
         }
+        self.has_unheard_lives = true;
         if let Some(first) = first {
             if self.lives(id, first) {
                 return false;
@@ -102,12 +103,16 @@ impl Node {
     /// Processes that were not heard because of another one begin anew once that is over: they
     /// connect again, and say in full who they are.
     pub(crate) fn hear_next_lives(&mut self) {
+        if !self.has_unheard_lives {
+            return;
+        }
         let waits = |(link, entry): (&LinkId, &Link)| {
             let (id, boot) = (entry.spoke?, entry.boot?);
             let first = self.peers.get(&id)?.boot?;
             (first != boot).then_some((*link, id, first))
         };
         let waiting: Vec<_> = self.links.iter().filter_map(waits).collect();
+        self.has_unheard_lives = !waiting.is_empty();
         for (link, id, first) in waiting {
             if !self.lives(id, first) {
                 self.close(link);

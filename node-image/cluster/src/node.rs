@@ -34,6 +34,7 @@ use crate::peer::{Handshake, Link, Peer};
 use crate::pulse::{Awake, Growth};
 use crate::ready::{LogLevel, LogLine, Ready, RoleChange};
 use crate::rng::Rng;
+use crate::roll::Roll;
 use crate::route::SlotMap;
 use crate::transit::Transit;
 
@@ -59,12 +60,14 @@ pub struct Node {
 
     /// Our own address, when told or learned from a connection.
     pub(crate) ip: Option<IpAddr>,
-    pub(crate) peers: BTreeMap<NodeId, Peer>,
+    pub(crate) peers: Roll<NodeId, Peer>,
     pub(crate) handshakes: BTreeMap<SocketAddr, Handshake>,
-    pub(crate) links: BTreeMap<LinkId, Link>,
+    pub(crate) links: Roll<LinkId, Link>,
     pub(crate) links_opened: u64,
     /// Somebody has joined of whom the others have not been told.
     pub(crate) has_newcomers: bool,
+    /// Some link may lead to a process that does not speak for its node; see `lives.rs`.
+    pub(crate) has_unheard_lives: bool,
     pub(crate) suspicions: Suspicions,
     /// Ids that must not come back by gossip, and until when.
     pub(crate) forgotten: BTreeMap<NodeId, Millis>,
@@ -146,9 +149,10 @@ impl Node {
             out: Ready::default(),
             peers: saved.peers,
             handshakes: BTreeMap::new(),
-            links: BTreeMap::new(),
+            links: Roll::default(),
             links_opened: 0,
             has_newcomers: false,
+            has_unheard_lives: false,
             suspicions: Suspicions::default(),
             forgotten: BTreeMap::new(),
             slots: saved.slots,
@@ -246,7 +250,8 @@ impl Node {
         let wake_at = self.wake_at();
         let questions = [self.leases.next_ask, self.awake.next_beat].into_iter();
         self.due = questions.filter(|at| *at > self.now).fold(wake_at, Millis::min);
-        Ready { wake_at, ..std::mem::take(&mut self.out) }
+        self.out.wake_at = wake_at;
+        std::mem::take(&mut self.out)
     }
 
     /// Moments that a file cannot tell: nobody is late because we were not running.

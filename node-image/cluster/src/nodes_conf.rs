@@ -25,6 +25,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ownership::Ownership;
 use crate::peer::Peer;
+use crate::roll::Roll;
 use crate::transit::Transit;
 
 /// The text is not a nodes.conf.
@@ -46,7 +47,7 @@ pub(crate) struct Saved {
     pub(crate) config_epoch: u64,
     pub(crate) current_epoch: u64,
     pub(crate) last_vote_epoch: u64,
-    pub(crate) peers: BTreeMap<NodeId, Peer>,
+    pub(crate) peers: Roll<NodeId, Peer>,
     pub(crate) slots: Ownership,
     pub(crate) migrating: BTreeMap<Slot, NodeId>,
     pub(crate) importing: BTreeMap<Slot, NodeId>,
@@ -80,7 +81,7 @@ pub(crate) fn print(node: &Node) -> String {
     );
     text += &motion_words(node);
     text += "\n";
-    for (id, peer) in &node.peers {
+    for (id, peer) in node.peers.iter() {
         let mut flags = if peer.is_replica { "slave".to_owned() } else { "master".to_owned() };
         for (word, when) in [
             (",fail", peer.failed()),

@@ -10,15 +10,15 @@
 //! `assigned`, which is asked with every event. Not known here: epochs.
 //! Whether a claim may take a slot from its owner is decided in `claims.rs`.
 
-use std::collections::BTreeMap;
-
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
+
+use crate::roll::Roll;
 
 /// The table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ownership {
-    owned: BTreeMap<NodeId, SlotSet>,
+    owned: Roll<NodeId, SlotSet>,
     assigned: u16,
 }
 
@@ -31,6 +31,11 @@ impl Ownership {
     /// The slots of a node.
     pub(crate) fn of(&self, node: NodeId) -> SlotSet {
         self.owned.get(&node).cloned().unwrap_or_default()
+    }
+
+    /// True when these are the slots of a node, no more and no less.
+    pub(crate) fn are_of(&self, slots: &SlotSet, node: NodeId) -> bool {
+        self.owned.get(&node).map_or_else(|| slots.is_empty(), |owned| owned == slots)
     }
 
     /// How many slots a node owns.
@@ -79,8 +84,7 @@ impl Ownership {
             return;
         }
         self.release(slots);
-        let owned = self.owned.entry(to).or_default();
-        *owned = owned.union(slots);
+        self.owned.insert(to, self.of(to).union(slots));
         self.count_assigned();
     }
 

@@ -278,7 +278,7 @@ impl Node {
         let asks = least_ms > 0 && self.owns_as_told() && !self.is_being_made();
         let mut silent = Vec::new();
         let mut lost = Vec::new();
-        for (id, peer) in &mut self.peers {
+        for (id, peer) in self.peers.iter_mut() {
             if !asks || peer.is_replica || !self.slots.has_slots(*id) {
                 // Who is not asked owes no answer, and begins anew when it is.
                 peer.pulse.answered = None;

@@ -19,17 +19,29 @@ pub struct ParseIdError {
     pub text: String,
 }
 
-fn parse_hex<const N: usize>(text: &str) -> Result<[u8; N], ParseIdError> {
-    let refuse = || ParseIdError { digits: N * 2, text: text.chars().take(64).collect::<String>() };
-    if text.len() != N * 2 {
-        return Err(refuse());
+/// What each byte is worth as a hexadecimal digit; above 15 when it is none.
+const WORTH: [u8; 256] = {
+    let mut table = [u8::MAX; 256];
+    let (mut rest, mut byte) = (table.as_mut_slice(), 0u8);
+    while let [place, behind @ ..] = rest {
+        if let Some(worth) = (byte as char).to_digit(16) {
+            *place = worth as u8;
+        }
+        (rest, byte) = (behind, byte.wrapping_add(1));
     }
-    let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-        let [high, low] = pair else { return Err(refuse()) };
-        let high = (*high as char).to_digit(16).ok_or_else(refuse)?;
-        let low = (*low as char).to_digit(16).ok_or_else(refuse)?;
-        *byte = (high << 4 | low) as u8;
+    table
+};
+
+fn parse_hex<const N: usize>(digits: &[u8]) -> Result<[u8; N], ParseIdError> {
+    let (mut bytes, mut all) = ([0; N], 0);
+    for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
+        let [high, low] = pair.map(|digit| *WORTH.get(usize::from(digit)).unwrap_or(&u8::MAX));
+        *byte = high << 4 | low;
+        all |= high | low;
+    }
+    if digits.len() != N * 2 || all > 15 {
+        let text = String::from_utf8_lossy(digits).chars().take(64).collect();
+        return Err(ParseIdError { digits: N * 2, text });
     }
     Ok(bytes)
 }
@@ -71,7 +83,16 @@ macro_rules! id {
 
             /// Reads the digits as they stand in a packet or a file.
             pub fn from_ascii(digits: &[u8]) -> Result<Self, ParseIdError> {
-                String::from_utf8_lossy(digits).parse()
+                parse_hex(digits).map(Self)
+            }
+
+            /// The digits as they stand in a packet or a file.
+            pub fn to_ascii(&self) -> [u8; $bytes * 2] {
+                let mut digits = [0; $bytes * 2];
+                for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(self.0) {
+                    *pair = [digit(byte >> 4), digit(byte & 15)];
+                }
+                digits
             }
 
             /// True for the id of all zeros, which no drawn id has and which fields use for none.
@@ -82,11 +103,7 @@ macro_rules! id {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                let mut digits = [0; $bytes * 2];
-                for (pair, byte) in digits.chunks_exact_mut(2).zip(self.0) {
-                    pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
-                }
-                f.write_str(std::str::from_utf8(&digits).map_err(|_| fmt::Error)?)
+                f.write_str(std::str::from_utf8(&self.to_ascii()).map_err(|_| fmt::Error)?)
             }
         }
 
@@ -100,7 +117,7 @@ macro_rules! id {
             type Err = ParseIdError;
 
             fn from_str(text: &str) -> Result<Self, Self::Err> {
-                parse_hex(text).map(Self)
+                Self::from_ascii(text.as_bytes())
             }
         }
 

@@ -6,6 +6,7 @@
 //! seed replays it to the letter; docs/simulator.md tells how to read one. Not known here: sockets,
 //! files, keys.
 
+mod calendar;
 pub mod checks;
 pub mod coverage;
 pub mod dice;

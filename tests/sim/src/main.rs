@@ -9,6 +9,9 @@ use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
 use holdfast_sim::{Coverage, Failure, live};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Whole clusters in virtual time, with seeded faults.
 #[derive(Debug, Parser)]
 struct Args {

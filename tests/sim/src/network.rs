@@ -5,7 +5,7 @@
 //! packet loss in life. A side that hears of the end may still have received some of it: the sender
 //! cannot know which, and says things twice. Not known here: what a frame says.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use holdfast_cluster::LinkId;
@@ -14,7 +14,7 @@ use holdfast_cluster::LinkId;
 pub type HostId = usize;
 
 /// A connection, by its number.
-pub type ConnId = u64;
+pub type ConnId = usize;
 
 /// Hosts of a life at most: ways are kept as bits.
 pub const HOSTS_MAX: usize = 16;
@@ -42,8 +42,8 @@ pub struct Conn {
 /// All connections, and which ways are cut.
 #[derive(Debug, Default)]
 pub struct Network {
-    conns: BTreeMap<ConnId, Conn>,
-    next: ConnId,
+    /// By their numbers; none once it is closed.
+    conns: Vec<Option<Conn>>,
     /// For each host a bit for each other one that hears nothing of it.
     cut: [u16; HOSTS_MAX],
 }
@@ -51,36 +51,35 @@ pub struct Network {
 impl Network {
     /// Opens a connection between two ends.
     pub fn open(&mut self, from: End, to: End) -> ConnId {
-        self.next += 1;
         let conn = Conn { ends: [from, to], in_flight: [VecDeque::new(), VecDeque::new()] };
-        self.conns.insert(self.next, conn);
-        self.next
+        self.conns.push(Some(conn));
+        self.conns.len() - 1
     }
 
     /// The connection, as long as it is open.
     pub fn get(&self, id: ConnId) -> Option<&Conn> {
-        self.conns.get(&id)
+        self.conns.get(id)?.as_ref()
     }
 
     /// The same for writing.
     pub fn get_mut(&mut self, id: ConnId) -> Option<&mut Conn> {
-        self.conns.get_mut(&id)
+        self.conns.get_mut(id)?.as_mut()
     }
 
     /// Ends a connection and gives back what was in flight.
     pub fn close(&mut self, id: ConnId) -> Option<Conn> {
-        self.conns.remove(&id)
+        self.conns.get_mut(id)?.take()
     }
 
     /// Connections with an end at this host.
     pub fn of_host(&self, host: HostId) -> Vec<ConnId> {
         let touches = |conn: &Conn| conn.ends.iter().any(|end| end.host == host);
-        self.conns.iter().filter(|(_, conn)| touches(conn)).map(|(id, _)| *id).collect()
+        (0..self.conns.len()).filter(|id| self.get(*id).is_some_and(touches)).collect()
     }
 
     /// All connections.
     pub fn all(&self) -> Vec<ConnId> {
-        self.conns.keys().copied().collect()
+        (0..self.conns.len()).filter(|id| self.get(*id).is_some()).collect()
     }
 
     /// Cuts one way.

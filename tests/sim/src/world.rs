@@ -10,6 +10,7 @@ use std::sync::Arc;
 use holdfast_cluster::command::{ClusterCommand, Reply};
 use holdfast_cluster::{CommandFacts, Config, Event, Pause, Persist, Ready, RoleChange, Token};
 
+use crate::calendar::Calendar;
 use crate::checks::Checks;
 use crate::coverage::Coverage;
 use crate::dice::Dice;
@@ -82,7 +83,7 @@ pub struct World {
     pub answers: BTreeMap<u64, Result<Reply, String>>,
     /// Print every step.
     pub verbose: bool,
-    queue: BTreeMap<(u64, u64), Due>,
+    queue: Calendar<Due>,
     number: u64,
 }
 
@@ -105,7 +106,7 @@ impl World {
             clock_steps_ms: 0,
             answers: BTreeMap::new(),
             verbose: false,
-            queue: BTreeMap::new(),
+            queue: Calendar::new(),
             number: 0,
         };
         world.after(0, Due::Replicate);
@@ -114,8 +115,7 @@ impl World {
 
     /// Puts something into the queue.
     pub fn after(&mut self, ms: u64, due: Due) {
-        self.number += 1;
-        self.queue.insert((self.now + ms, self.number), due);
+        self.queue.put(self.now, ms, due);
     }
 
     /// Runs until this moment.
@@ -123,12 +123,7 @@ impl World {
     /// # Errors
     /// The invariant that broke, as a sentence.
     pub fn run_until(&mut self, until: u64) -> Result<(), String> {
-        while let Some(entry) = self.queue.first_entry() {
-            let (at, _) = *entry.key();
-            if at > until {
-                break;
-            }
-            let due = entry.remove();
+        while let Some((at, due)) = self.queue.take(self.now, until) {
             self.now = at;
             self.happen(due)?;
         }

@@ -95,7 +95,8 @@ pub(super) fn encode_body(out: &mut Vec<u8>, body: &Body) -> (u16, u16, u16) {
 
 fn encode_heartbeat(out: &mut Vec<u8>, kind: u16, heartbeat: &Heartbeat) -> (u16, u16, u16) {
     let Heartbeat { gossip, extensions } = heartbeat;
-    out.reserve(gossip.len() * GOSSIP_BYTES);
+    // With room for the usual extensions.
+    out.reserve((gossip.len() + 2) * GOSSIP_BYTES);
     for entry in gossip {
         push_gossip(out, entry);
     }
@@ -117,7 +118,7 @@ fn push_gossip(out: &mut Vec<u8>, gossip: &Gossip) {
 }
 
 fn push_id(out: &mut Vec<u8>, id: NodeId) {
-    out.extend(id.to_string().as_bytes());
+    out.extend(id.to_ascii());
 }
 
 fn push_ip(out: &mut Vec<u8>, ip: Option<IpAddr>) {
@@ -126,16 +127,10 @@ fn push_ip(out: &mut Vec<u8>, ip: Option<IpAddr>) {
         // Each packet has dozens of them, so they are not left to the general formatter.
         Some(IpAddr::V4(ip)) => {
             for (at, byte) in ip.octets().into_iter().enumerate() {
-                let digits = [byte / 100, byte / 10 % 10, byte % 10].map(|digit| b'0' + digit);
-                let first = if byte >= 100 {
-                    0
-                } else if byte >= 10 {
-                    1
-                } else {
-                    2
-                };
                 out.extend((at > 0).then_some(b'.'));
-                out.extend(digits.into_iter().skip(first));
+                out.extend((byte >= 100).then_some(b'0' + byte / 100));
+                out.extend((byte >= 10).then_some(b'0' + byte / 10 % 10));
+                out.push(b'0' + byte % 10);
             }
         }
         Some(ip) => out.extend(ip.to_string().as_bytes()),

@@ -1,0 +1,81 @@
+//! What is due when: in the order of time, and within a millisecond in the order in which it came.
+//!
+//! ```text
+//!   soon   [ . a . . b c . . ]     a ring with a place for each of the next milliseconds
+//!   later  { (at, number): d }     the few things beyond it
+//! ```
+//!
+//! Nearly everything is due within a tenth of a second, a hundred thousand times in a life.
+//! Not known here: what it is.
+
+use std::collections::{BTreeMap, VecDeque};
+
+const SOON_MS: u64 = u128::BITS as u64;
+
+/// See the head of this file.
+#[derive(Debug)]
+pub(crate) struct Calendar<T> {
+    soon: Vec<VecDeque<T>>,
+    /// A bit for each place of the ring that holds something.
+    taken: u128,
+    later: BTreeMap<(u64, u64), T>,
+    number: u64,
+}
+
+impl<T> Calendar<T> {
+    pub(crate) fn new() -> Self {
+        let soon = (0..SOON_MS).map(|_| VecDeque::new()).collect();
+        Self { soon, taken: 0, later: BTreeMap::new(), number: 0 }
+    }
+
+    /// Something is due so many milliseconds after `now`.
+    pub(crate) fn put(&mut self, now: u64, ms: u64, due: T) {
+        if ms < SOON_MS {
+            let place = (now + ms) % SOON_MS;
+            self.soon[place as usize].push_back(due);
+            self.taken |= 1 << place;
+        } else {
+            self.number += 1;
+            self.later.insert((now + ms, self.number), due);
+        }
+    }
+
+    /// The next thing and its moment, unless that is after `until`. Nothing is due before `now`.
+    pub(crate) fn take(&mut self, now: u64, until: u64) -> Option<(u64, T)> {
+        let ahead = self.taken.rotate_right((now % SOON_MS) as u32).trailing_zeros();
+        let at = if self.taken == 0 { u64::MAX } else { now + u64::from(ahead) };
+        if let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= at.min(until))
+        {
+            return Some((entry.key().0, entry.remove()));
+        }
+        if at > until {
+            return None;
+        }
+        let place = &mut self.soon[(at % SOON_MS) as usize];
+        if place.len() == 1 {
+            self.taken &= !(1 << (at % SOON_MS));
+        }
+        Some((at, place.pop_front()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn things_are_due_by_their_moments_and_then_as_they_came() {
+        let mut calendar = Calendar::new();
+        for (ms, name) in [(200, 'c'), (127, 'b'), (0, 'a'), (5000, 'e')] {
+            calendar.put(1000, ms, name);
+        }
+        assert_eq!(calendar.take(1000, 2000), Some((1000, 'a')));
+        assert_eq!(calendar.take(1000, 1126), None);
+        assert_eq!(calendar.take(1126, 2000), Some((1127, 'b')));
+        calendar.put(1127, 73, 'd');
+        assert_eq!(calendar.take(1127, 2000), Some((1200, 'c')));
+        assert_eq!(calendar.take(1200, 2000), Some((1200, 'd')));
+        assert_eq!(calendar.take(1200, 2000), None);
+        assert_eq!(calendar.take(2000, 9000), Some((6000, 'e')));
+    }
+}
