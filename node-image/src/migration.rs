@@ -30,7 +30,7 @@
 //! A source that does not come back is replaced, and its replica is bound by what it said: it asks
 //! before it stands for election (`told.rs`, `heir.rs`).
 //!
-//! At each instant at most one of the two serves a slot (M1, S3): `handover.rs` is that rule as a
+//! At each instant at most one of the two serves a slot (M1, S3): `handover` is that rule as a
 //! value, and its test walks through every order of messages and deaths.
 //!
 //! **MIGRATE** moves single keys in the classic way (SETSLOT, ASK), which `redis-cli --cluster
@@ -44,7 +44,6 @@
 mod consent;
 pub(crate) mod export;
 mod flow;
-mod handover;
 mod heir;
 pub(crate) mod import;
 mod job;

@@ -30,6 +30,7 @@ mod execute;
 mod failure;
 mod forget;
 mod gate;
+pub mod handover;
 mod handshake;
 #[cfg(test)]
 mod harness;

@@ -14,13 +14,13 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use holdfast_cluster::handover::News;
 use holdfast_cluster::{Reply, TransitChange};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
 use super::KeyOrder;
-use super::handover::News;
 use super::job::{JobError, LOOK_EVERY, Road, connect};
 use super::peer::{Peer, PeerError};
 use super::told::Heard;

@@ -16,7 +16,7 @@
 //! they are allowed less and less, so that the last of them are few. A target that takes nothing at
 //! all makes nobody wait: the attempt ends.
 //!
-//! Not known here: sockets (`job.rs` has them), and who serves in the end (`handover.rs`).
+//! Not known here: sockets (`job.rs` has them), and who serves in the end (`handover`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc::Sender};

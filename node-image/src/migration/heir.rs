@@ -8,7 +8,7 @@
 //!                                                 stands; or it is asked again
 //! ```
 //!
-//! The same question that the source's next life asks; see `handover.rs` and docs/adr/0008. Not
+//! The same question that the source's next life asks; see `handover` and docs/adr/0008. Not
 //! known here: elections, and how a replica hears what its primary has said (`told.rs`).
 
 use holdfast_cluster::{SlotMap, TransitChange};

@@ -17,19 +17,19 @@
 //! became of the slots asks the cluster value: once it has said that they are not taken, it refuses
 //! the claim of this attempt.
 //!
-//! Not known here: how the source decides (`handover.rs` has both sides' rules).
+//! Not known here: how the source decides (`handover` has both sides' rules).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_cluster::handover::{Arrival, Verdict};
 use holdfast_cluster::{ClusterCommand, CommandFacts, TransitChange};
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::{Limits, Parser, Step};
 use holdfast_wire::slot::SlotSet;
 
-use super::handover::{Arrival, Verdict};
 use super::jobs::{Job, JobState};
 use super::{held_at, lost};
 use crate::bus::{Asker, ToBus};

@@ -13,11 +13,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use holdfast_cluster::handover::{Departure, News, Step};
 use holdfast_cluster::{ClusterCommand, CommandFacts, Reply, TransitChange};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
-use super::handover::{Departure, News, Step};
 use super::jobs::{Job, JobState};
 use super::peer::{Credentials, Peer, PeerError};
 use super::transfer::Transfer;

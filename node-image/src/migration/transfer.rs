@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The thread turns values into requests, sends them and waits for the target, so that neither core
-//! does. What the slots are worth to whom at each moment is said by `handover.rs`; this file does
+//! does. What the slots are worth to whom at each moment is said by `handover`; this file does
 //! what it says. Not known here: what becomes of slots after the target fell silent (`job.rs`).
 
 use std::collections::VecDeque;
@@ -16,6 +16,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::TransitChange;
+use holdfast_cluster::handover::{Departure, News, Step};
 use holdfast_store::Limits;
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::{self, Parser, encode_into};
@@ -24,7 +25,6 @@ use holdfast_wire::slot::SlotSet;
 use super::consent::{Leave, Second, Unheard};
 use super::export::Piece;
 use super::flow::Flow;
-use super::handover::{Departure, News, Step};
 use super::job::{JobError, Road, connect, open_again, settle, slot_words};
 use super::jobs::Job;
 use super::peer::{Peer, PeerError};

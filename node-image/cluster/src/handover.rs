@@ -18,7 +18,7 @@
 
 /// What the source knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Departure {
+pub enum Departure {
     /// Keys and changes flow; the slots are served here.
     Flowing,
     /// The same, while it is made durable, and known to this node's replicas, that the target may
@@ -36,7 +36,7 @@ pub(super) enum Departure {
 
 /// What the source hears.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum News {
+pub enum News {
     /// Little is left to send.
     NearlyDone,
     /// It is durable and known to the replicas that the target may claim, with at most this epoch.
@@ -65,7 +65,7 @@ pub(super) enum News {
 
 /// What the source does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     /// Go on.
     Nothing,
     /// Make durable that the target may claim.
@@ -92,7 +92,7 @@ impl Departure {
     }
 
     /// Takes news and tells what follows.
-    pub(super) fn on(&mut self, news: News) -> Step {
+    pub fn on(&mut self, news: News) -> Step {
         let (next, step) = match (*self, news) {
             (Self::Stayed, _) => (Self::Stayed, Step::Nothing),
             (_, News::Claimed) => (Self::Moved, Step::Nothing),
@@ -118,7 +118,7 @@ impl Departure {
 
 /// What the target knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Arrival {
+pub enum Arrival {
     /// Keys and changes flow.
     Flowing,
     /// The claim is on its way to the disk, or known to the cluster already.
@@ -127,7 +127,7 @@ pub(super) enum Arrival {
 
 /// What becomes of slots whose source fell silent or asks for the outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub enum Verdict {
     /// What came is dropped; no claim will be made.
     Drop,
     /// A claim is being made: nobody knows yet.
@@ -136,17 +136,17 @@ pub(super) enum Verdict {
 
 impl Arrival {
     /// TAKE: true when a claim is to be made.
-    pub(super) fn take(&mut self) -> bool {
+    pub fn take(&mut self) -> bool {
         std::mem::replace(self, Self::Claiming) == Self::Flowing
     }
 
     /// The cluster value refused the claim, and has changed nothing.
-    pub(super) fn refused(&mut self) {
+    pub fn refused(&mut self) {
         *self = Self::Flowing;
     }
 
     /// The source's connection is gone, or the source asks by the bus.
-    pub(super) fn abandoned(self) -> Verdict {
+    pub fn abandoned(self) -> Verdict {
         match self {
             Self::Flowing => Verdict::Drop,
             Self::Claiming => Verdict::Wait,
