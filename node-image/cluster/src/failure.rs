@@ -164,13 +164,13 @@ impl Node {
     }
 
     /// PFAIL becomes FAIL when the majority says so.
-    fn judge(&mut self, id: NodeId) {
+    pub(crate) fn judge(&mut self, id: NodeId) {
         if !self.peers.get(&id).is_some_and(|peer| peer.pfail && !peer.failed()) {
             return;
         }
         let own_word = usize::from(self.is_primary() && self.votes(self.id));
         let majority = if self.config.is(Mutant::AccusesAlone) { 1 } else { self.majority() };
-        if self.count_reports(id) + own_word < majority {
+        if self.count_reports(id) + self.count_witnesses(id) + own_word < majority {
             return;
         }
         self.counters.failures_seen += 1;
@@ -223,10 +223,11 @@ impl Node {
         if !(harmless || alone || self.now.since(since) > patience) {
             return;
         }
+        let teaches = !harmless && self.asks_in_turns();
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.fail_since = None;
             peer.pfail = false;
-            if !harmless {
+            if teaches {
                 peer.pulse.was_late();
             }
         }

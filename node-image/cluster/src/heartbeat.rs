@@ -240,6 +240,7 @@ impl Node {
                 self.report_failure(entry.node, sender);
             } else {
                 self.withdraw_report(entry.node, sender);
+                self.hear_witness(sender, entry);
             }
         }
         let Some(peer) = self.peers.get_mut(&entry.node) else { return };

@@ -60,6 +60,7 @@ mod stranger;
 pub mod transit;
 mod view;
 mod votes;
+mod witness;
 
 pub use command::{ClusterCommand, FailoverKind, Reply, SlotChange};
 pub use config::{Config, Door, EndpointType, Ports, host_and_port};

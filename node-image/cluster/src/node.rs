@@ -299,6 +299,7 @@ impl Node {
         self.expire_questions();
         self.tell_of_newcomers();
         self.send_periodic_pings();
+        self.ask_witnesses();
         self.suspect_the_silent();
         self.suspect_without_pulse();
         self.migrate_replica();

@@ -11,6 +11,7 @@ use holdfast_wire::id::{BootId, NodeId, ShardId};
 
 use crate::event::{LinkId, Millis};
 use crate::pulse::Pulse;
+use crate::witness::Unanswered;
 
 /// Whether a peer is of our own kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -83,6 +84,8 @@ pub(crate) struct Peer {
     pub(crate) resolve_after: Millis,
     /// Primaries that say it is failing, and when they said so last.
     pub(crate) reports: BTreeMap<NodeId, Millis>,
+    /// Stock voters that wait for an answer of it.
+    pub(crate) unanswered: BTreeMap<NodeId, Unanswered>,
     /// The replica of it that we voted for last, and when.
     pub(crate) voted: Option<(NodeId, Millis)>,
     pub(crate) orphan_since: Option<Millis>,

@@ -11,9 +11,10 @@
 //!   lease.
 //! - **Patience** is `silence_ms`, or three times the longest gap that was usual of late with that
 //!   peer, up to [`PATIENCE_MAX`] times `silence_ms`: on a busy machine everybody is late.
-//! - **A false alarm teaches.** Who had failed by the word of the majority, was replaced by nobody and
-//!   answers again was only late: patience with it doubles, up to the node timeout, and is halved
-//!   again by and by. So a machine with far too much to do comes to rest.
+//! - **A false alarm teaches** a large cluster, whose alarms are a load of their own. Who had
+//!   failed by the word of the majority, was replaced by nobody and answers again was only late:
+//!   patience with it doubles, up to the node timeout, and is halved again by and by. So a machine
+//!   with far too much to do comes to rest.
 //! - **Our own lateness is no silence of others.** After a pause (a stopped process, a throttled
 //!   one, a machine with too much to do) their answers lie in our sockets and were not read yet. So
 //!   silence is counted in time that this node was awake: a gap between two of its own turns counts

@@ -201,3 +201,36 @@ fn a_node_that_is_back_is_soon_well_for_everybody() {
     });
     assert!(took < 3500, "{took} ms");
 }
+
+/// The primary 0 and its replica 3 are ours; the two other voters know the node timeout alone.
+fn with_stock_voters(age_ms: u64) -> Net {
+    let mut net = Net::new(6);
+    for (at, host) in net.hosts.iter_mut().enumerate() {
+        host.config.allow_foreign_nodes = true;
+        host.config.lease_ms = 0;
+        host.config.silence_ms = if at == 3 { 600 } else { 0 };
+    }
+    net.form(3);
+    (net.hosts[1].stock, net.hosts[2].stock) = (true, true);
+    net.run(20_000 + age_ms);
+    net
+}
+
+/// The story: stock voters took up to one and a half node timeouts to suspect a stopped primary.
+#[test]
+fn stock_voters_replace_a_silent_primary_within_half_a_second_of_the_node_timeout() {
+    for age_ms in [0, 1300, 2700, 4100] {
+        let mut net = with_stock_voters(age_ms);
+        net.hosts[0].frozen = true;
+        let took = net.run_until("a new owner", |net| net.node(1).slots.has_slots(net.id(3)));
+        assert!((15_000..15_500).contains(&took), "{took} ms");
+    }
+}
+
+#[test]
+fn a_primary_that_one_stock_voter_and_its_replica_miss_is_not_replaced() {
+    let mut net = with_stock_voters(0);
+    net.cut.extend([(0, 1), (0, 3)]);
+    net.run(60_000);
+    assert_eq!((net.failures_seen(), net.elections()), (0, 0));
+}

@@ -1,0 +1,88 @@
+//! Stock voters as witnesses: a replica learns from their gossip that they miss its primary too.
+//!
+//! A stock server asks a peer every half node timeout and suspects it a whole one after it has
+//! asked: up to one and a half after the loss. But its gossip tells when it sent a ping that is
+//! still unanswered. So where such servers vote, a replica asks its primary ten times a second, and
+//! the voters as well while that one is silent:
+//!
+//! ```text
+//!   loss ──────────────── node timeout ────────────────> the replica suspects: FAIL, if
+//!          a voter pings ── the same ping, unanswered ──> a majority are witnesses or have reported
+//! ```
+//!
+//! Nobody fails by the word of a replica alone, and clocks are not compared: a ping is known by its
+//! number, and its age by how long that number has been heard here. `docs/adr/0021` has the reasons.
+//! Not known here: how opinions are counted (`failure.rs`).
+
+use holdfast_wire::bus::Gossip;
+use holdfast_wire::id::NodeId;
+
+use crate::event::Millis;
+use crate::node::{CRON_MS, Node};
+use crate::peer::Kind;
+
+/// Gossip counts in seconds: two pings may have one number for so long.
+const SAME_NUMBER_MS: u64 = 1000;
+/// A ping that is unanswered for this part of the node timeout makes a witness.
+const TIMEOUT_PART: u64 = 3;
+
+/// A ping of a stock voter that has had no answer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unanswered {
+    /// When it was sent, by the voter's clock.
+    sent_s: u32,
+    /// When that was heard first and last.
+    first: Millis,
+    last: Millis,
+}
+
+impl Node {
+    /// Asks the primary, and the stock voters while it does not answer.
+    pub(crate) fn ask_witnesses(&mut self) {
+        let Some(primary) = self.primary else { return };
+        let foreign = self.peers.iter().filter(|(_, peer)| peer.kind == Kind::Foreign);
+        let mut voters: Vec<NodeId> =
+            foreign.map(|(id, _)| *id).filter(|id| *id != primary && self.votes(*id)).collect();
+        if voters.is_empty() || self.config.silence_ms == 0 {
+            return;
+        }
+        let Some(peer) = self.peers.get(&primary).filter(|peer| !peer.failed()) else { return };
+        match peer.ping_sent {
+            None => self.ping(primary),
+            Some(sent) if self.now.since(sent) > 2 * CRON_MS => {
+                voters.retain(|id| self.peers.get(id).is_some_and(|peer| peer.ping_sent.is_none()));
+                self.ping_all(&voters);
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// What a voter says of some member.
+    pub(crate) fn hear_witness(&mut self, voter: NodeId, entry: &Gossip) {
+        let is_stock = || self.peers.get(&voter).is_some_and(|peer| peer.kind == Kind::Foreign);
+        if self.primary != Some(entry.node) || !is_stock() {
+            return;
+        }
+        let Some(peer) = self.peers.get_mut(&entry.node) else { return };
+        let (sent_s, last) = (entry.ping_sent_s, self.now);
+        let before = peer.unanswered.remove(&voter).filter(|before| before.sent_s == sent_s);
+        if sent_s != 0 {
+            let first = before.map_or(last, |before| before.first);
+            peer.unanswered.insert(voter, Unanswered { sent_s, first, last });
+            self.judge(entry.node);
+        }
+    }
+
+    /// How many voters have missed a node for long, and have not reported it yet.
+    pub(crate) fn count_witnesses(&self, id: NodeId) -> usize {
+        let Some(peer) = self.peers.get(&id) else { return 0 };
+        let long_ms = (self.config.node_timeout_ms / TIMEOUT_PART).max(SAME_NUMBER_MS);
+        let counts = |(voter, ping): &(&NodeId, &Unanswered)| {
+            ping.last.since(ping.first.max(peer.heard)) >= long_ms
+                && self.now.since(ping.last) <= SAME_NUMBER_MS
+                && self.votes(**voter)
+                && !peer.reports.contains_key(voter)
+        };
+        peer.unanswered.iter().filter(counts).count()
+    }
+}
