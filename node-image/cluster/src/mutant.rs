@@ -38,11 +38,15 @@ pub enum Mutant {
     NeverAsksAgain,
     /// Believes each of two processes that have one id.
     HearsEveryLife,
+    /// Says that it has not taken slots although it has.
+    DeniesItsClaim,
+    /// Stands for election without knowing what became of slots that its primary gave away.
+    IgnoresPromises,
 }
 
 impl Mutant {
     /// Every one.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::VotesTwice,
         Self::SendsBeforePersist,
         Self::ForgetsItsVote,
@@ -58,6 +62,8 @@ impl Mutant {
         Self::BlamesItsOwnNap,
         Self::NeverAsksAgain,
         Self::HearsEveryLife,
+        Self::DeniesItsClaim,
+        Self::IgnoresPromises,
     ];
 }
 

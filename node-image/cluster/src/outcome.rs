@@ -22,6 +22,7 @@ use holdfast_wire::slot::SlotSet;
 
 use crate::command::Reply;
 use crate::event::{LinkId, Millis, Token};
+use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::Kind;
 use crate::ready::Send;
@@ -111,7 +112,7 @@ impl Node {
         if is_theirs {
             self.outcomes.void = self.outcomes.void.union(slots);
         }
-        is_theirs
+        is_theirs || self.config.is(Mutant::DeniesItsClaim)
     }
 
     /// Questions that nobody has answered.

@@ -31,6 +31,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use crate::command::Reply;
+use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ready::LogLevel;
 
@@ -236,7 +237,7 @@ impl Node {
 
     /// A replica hears what its primary has let others claim.
     pub(crate) fn hear_primary(&mut self, promised: BTreeMap<NodeId, Leaving>, is_taking: bool) {
-        if !self.is_primary() {
+        if !self.is_primary() && !self.config.is(Mutant::IgnoresPromises) {
             self.transit.promised = promised;
             self.transit.is_primary_taking = is_taking;
             self.reroute = true;

@@ -10,6 +10,7 @@
 //! - C2: at most one winner per epoch: no two nodes claim slots with one config epoch.
 //! - C3: epochs on disk never go back.
 //! - S3: no two nodes acknowledge writes for one slot; the bound is an argument, 0 with leases.
+//!   For a slot that moves this is one half of M1.
 //!
 //! C4 needs the whole world and is checked by `life.rs`. Not known here: what a node believes.
 
@@ -90,6 +91,9 @@ pub struct Checks {
     /// Somebody took slots over without asking: C2 does not hold for such epochs, and S3 only
     /// within a bound.
     pub taken_over: bool,
+    /// Sample slots that have been on their way, a bit each. Since then epochs are taken without a
+    /// vote, and two shards may have the same one for a while.
+    pub moving: u16,
     /// Longest overlap so far, milliseconds.
     pub overlap_ms_max: u64,
 }
@@ -142,7 +146,7 @@ impl Checks {
 
     fn claim(&mut self, seen: &Seen) -> Result<(), String> {
         let first = self.claims.entry(seen.config_epoch).or_insert(seen.sender);
-        if *first == seen.sender || self.taken_over {
+        if *first == seen.sender || self.taken_over || self.moving != 0 {
             return Ok(());
         }
         Err(format!(
@@ -193,8 +197,9 @@ impl Checks {
             let lasted = now - *since.get_or_insert(now);
             self.overlap_ms_max = self.overlap_ms_max.max(lasted);
             if lasted > bound_ms || bound_ms == 0 {
+                let broken = if self.moving >> at & 1 == 1 { "M1" } else { "S3" };
                 return Err(format!(
-                    "S3: two hosts acknowledge writes for sample slot {at} since {lasted} ms"
+                    "{broken}: two hosts acknowledge writes for sample slot {at} since {lasted} ms"
                 ));
             }
         }

@@ -9,7 +9,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use holdfast_cluster::{
-    Event, Held as HeldData, Lease, LinkId, Millis, Node, Persist, RoleChange, SlotMap, Ticket,
+    Answer, Event, Held as HeldData, Lease, Leaving, LinkId, Millis, Node, Persist, RoleChange,
+    SlotMap, Ticket,
 };
 use holdfast_wire::id::NodeId;
 
@@ -25,6 +26,15 @@ pub struct Held {
     pub link: LinkId,
     /// The frame.
     pub frame: Arc<[u8]>,
+}
+
+/// What a primary's stream tells of slots that are coming or going.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Word {
+    /// Who may claim which of its slots.
+    pub leaving: BTreeMap<NodeId, Leaving>,
+    /// It has keys of slots that are not its own.
+    pub is_taking: bool,
 }
 
 /// One machine of the simulation.
@@ -48,6 +58,8 @@ pub struct Host {
     pub writing: Option<Persist>,
     /// What waits for the disk.
     pub held: Vec<Held>,
+    /// Answers that do.
+    pub held_answers: Vec<Answer>,
     /// Link names to connections, of this life.
     pub links: BTreeMap<LinkId, ConnId>,
     /// Accepted connections so far.
@@ -66,6 +78,14 @@ pub struct Host {
     pub serves: u16,
     /// Sample slots that it owns in its own view, a bit each.
     pub owns: u16,
+    /// The configuration epoch by which it does.
+    pub owns_by: u64,
+    /// Sample slots that are just changing hands, a bit each.
+    pub closed: u16,
+    /// What it tells its replicas.
+    pub says: Word,
+    /// What its primary has told it.
+    pub heard: Word,
     /// What the node is.
     pub role: RoleChange,
     /// Until when it may acknowledge, by its own clock.
@@ -109,6 +129,7 @@ impl Host {
             durable_ticket: Ticket::default(),
             writing: None,
             held: Vec::new(),
+            held_answers: Vec::new(),
             links: BTreeMap::new(),
             accepted: 0,
             stopped_until: 0,
@@ -118,6 +139,10 @@ impl Host {
             booted: false,
             serves: 0,
             owns: 0,
+            owns_by: 0,
+            closed: 0,
+            says: Word::default(),
+            heard: Word::default(),
             role: RoleChange::Primary { reign: 0 },
             lease: Lease::Off,
             paused_until: 0,
@@ -148,13 +173,23 @@ impl Host {
     /// Sample slots for which a client that asks now would be told that its write is safe.
     pub fn accepts(&self, now: u64) -> u16 {
         let may = self.booted && self.runs(now) && self.paused_until <= now;
-        if may && self.lease.allows(self.local(now)) { self.serves } else { 0 }
+        if may && self.lease.allows(self.local(now)) { self.serves & !self.closed } else { 0 }
+    }
+
+    /// Deletes all data.
+    pub fn flush(&mut self) {
+        self.keys = 0;
+        self.lists.lose();
+        self.copy_of = None;
+        self.data.flushed();
     }
 
     /// Forgets what only the process knew. `keeps_data`: its data is on disk.
     pub fn crash(&mut self, keeps_data: bool) {
         self.node = None;
         self.held.clear();
+        self.held_answers.clear();
+        self.heard = Word::default();
         self.links.clear();
         self.writing = None;
         self.routing = None;

@@ -14,6 +14,7 @@ pub mod faults;
 pub mod host;
 pub mod life;
 pub mod lists;
+pub mod moves;
 pub mod network;
 mod process;
 pub mod replication;

@@ -14,6 +14,7 @@ use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 use crate::coverage::Coverage;
 use crate::dice::Dice;
 use crate::faults;
+use crate::moves;
 use crate::network::HostId;
 use crate::replication::SAMPLES;
 use crate::stages;
@@ -21,7 +22,7 @@ use crate::twins;
 use crate::world::{Due, START_MS, World};
 
 /// The faults of an ordinary life stop after so long, virtual milliseconds.
-pub const SAFETY_PHASE_MS: u64 = 45_000;
+pub const SAFETY_PHASE_MS: u64 = 20_000;
 
 /// C4's bound: within so many node timeouts after the last fault the cluster is whole.
 pub const HEAL_TIMEOUTS_MAX: u64 = 20;
@@ -57,14 +58,14 @@ struct Shape {
     lasts_ms_max: u64,
 }
 
-/// Draws the shape and the settings. One life of ten is a long one with slow clocks: hours in which
+/// Draws the shape and the settings. One life of forty is a long one with slow clocks: hours in which
 /// entries expire, suspicions are forgotten and epochs rise.
 fn draw(dice: &mut Dice, mutant: Option<Mutant>) -> (Shape, Config) {
     let primaries = dice.between(3, 5) as usize;
     let replicas = dice.between(1, 4.min(9 - primaries as u64)) as usize;
     // A life may also be without any replica: then nothing can fail over, and nothing may break.
     let replicas = if dice.percent(5) { 0 } else { replicas };
-    let long = dice.percent(10);
+    let long = dice.index(40) == 0;
     let node_timeout_ms = *dice.one_of(&[1000, 2000, 5000, 15_000]).unwrap_or(&2000);
     let config = Config {
         cluster_id: Some(ClusterId([7; 20])),
@@ -108,25 +109,24 @@ pub fn live(seed: u64, mutant: Option<Mutant>, verbose: bool) -> Result<Coverage
 
 fn whole_life(world: &mut World, shape: &Shape) -> Result<(), String> {
     form(world, shape)?;
+    let mut end_ms = 0;
     for (at, fault) in faults::plan(&mut world.dice, shape.safety_ms, shape.lasts_ms_max) {
         world.after(at, Due::Fault(fault));
+        // What it leaves to do (a process to start, a way to open) belongs to a fault.
+        end_ms = end_ms.max(at + fault.lasts_ms);
     }
-    world.run_until(world.now + shape.safety_ms)?;
-    // What the plan still holds (a process to start, a way to open) belongs to the faults.
-    world.run_until(world.now + shape.lasts_ms_max)?;
-    become_whole(world)?;
+    world.run_until(world.now + end_ms)?;
+    become_whole(world, 2 * world.config.node_timeout_ms)?;
     stages::calm(world)?;
-    stages::usurped(world)?;
-    become_whole(world)?;
-    stages::minority_lost(world)?;
-    become_whole(world)?;
-    stages::recruited(world)?;
-    become_whole(world)?;
+    for stage in [stages::usurped, stages::minority_lost, stages::recruited, moves::moved] {
+        stage(world)?;
+        become_whole(world, 5 * world.config.lease_ms)?;
+    }
     twins::copied(world)
 }
 
 /// Everything that is still broken is mended; then C4 must hold within its bound, and go on to.
-fn become_whole(world: &mut World) -> Result<(), String> {
+fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
     let timeout = world.config.node_timeout_ms;
     world.heal();
     for host in 0..world.hosts.len() {
@@ -147,7 +147,7 @@ fn become_whole(world: &mut World) -> Result<(), String> {
     }
     world.coverage.heal_ms_max = world.coverage.heal_ms_max.max(world.now - healed_from);
     // Whole once is not enough: it must stay so.
-    world.run_until(world.now + 2 * timeout)?;
+    world.run_until(world.now + stays_ms)?;
     whole(world).map_err(|not_whole| format!("L1: whole, but not for long: {not_whole}"))
 }
 

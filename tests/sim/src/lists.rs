@@ -33,6 +33,21 @@ impl Lists {
         self.now = [0; COUNT];
     }
 
+    /// These slots belong to others.
+    pub fn delete(&mut self, slots: u16) {
+        bits(slots).for_each(|at| self.now[at] = 0);
+    }
+
+    /// The target of a move has what its source has of one slot.
+    pub fn take_in(&mut self, at: usize, source: &Self) {
+        self.now[at] = source.now[at];
+    }
+
+    /// True when it has something of that slot.
+    pub fn has(&self, at: usize) -> bool {
+        self.now[at] > 0
+    }
+
     /// A replica has what its primary has.
     pub fn copy(&mut self, primary: &Self) {
         self.now = primary.now;
@@ -49,6 +64,8 @@ pub struct Truth {
     acknowledged: [u32; COUNT],
     /// Who took each slot over last, and by which configuration epoch.
     owner: [Option<(HostId, u64)>; COUNT],
+    /// The slot that moves, its source and its target: between them nothing at all may be lost.
+    pub handed: Option<(usize, HostId, HostId)>,
     /// Elements lost within the asynchronous window.
     pub lost: u64,
 }
@@ -85,6 +102,11 @@ impl Truth {
             }
             let Lists { now, held } = hosts[host].lists;
             let (now, held, all) = (now[at], held[at], self.acknowledged[at]);
+            if now < all
+                && self.owner[at].is_some_and(|(old, _)| self.handed == Some((at, old, host)))
+            {
+                return Err(format!("M1: host {host} has taken {now} of {all} elements over"));
+            }
             if now < held || (now == 0 && all > 0) {
                 return Err(format!(
                     "R1: host {host} begins to serve {now} elements in slot {}; it had held {held} \

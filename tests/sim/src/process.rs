@@ -34,6 +34,7 @@ impl World {
         place.durable = Some(text);
         place.durable_ticket = ticket;
         self.release(host, ticket)?;
+        self.answer(host);
         self.give(host, life, Event::Persisted { ticket })
     }
 
@@ -96,7 +97,11 @@ impl World {
         let (has_data_mark, keys, life) = (place.has_data_mark, place.keys, place.life);
         self.give(host, life, Event::Tick)?;
         self.give(host, life, Event::Booted { has_data_mark, keys })?;
-        self.hosts[host].booted = true;
+        let place = &mut self.hosts[host];
+        place.booted = true;
+        // What a former life has let another node claim is not served before the outcome is known.
+        let leaving = place.routing.as_ref().map(|routing| routing.transit.leaving_slots());
+        place.closed = crate::replication::samples_in(&leaving.unwrap_or_default());
         crate::replication::look_at_routing(self, host)
     }
 

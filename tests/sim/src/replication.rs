@@ -4,11 +4,13 @@
 //! A replica that reaches its primary first gets a full copy, which takes a while, and then has
 //! the primary's offset after each round. Not known here: keys.
 
-use holdfast_cluster::{Access, Event, Presence, ReplicationFacts, RoleChange, Route};
+use holdfast_cluster::{
+    Access, ClusterCommand, Event, Presence, ReplicationFacts, RoleChange, Route,
+};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::slot::Slot;
+use holdfast_wire::slot::{Slot, SlotSet};
 
-use crate::host::Host;
+use crate::host::{Host, Word};
 use crate::network::HostId;
 use crate::world::World;
 
@@ -27,6 +29,17 @@ const WRITE: Access = Access {
     migrate: false,
 };
 
+/// The sample slots that fit, a bit each.
+fn mask(fits: impl Fn(Slot) -> bool) -> u16 {
+    let slots = SAMPLES.iter().enumerate().filter(|(_, slot)| fits(Slot(**slot)));
+    slots.fold(0, |mask, (at, _)| mask | 1 << at)
+}
+
+/// The sample slots of a set, a bit each.
+pub fn samples_in(slots: &SlotSet) -> u16 {
+    mask(|slot| slots.contains(slot))
+}
+
 /// Notes what a host serves and owns by its newest routing, a bit a sample slot.
 ///
 /// # Errors
@@ -34,15 +47,15 @@ const WRITE: Access = Access {
 pub fn look_at_routing(world: &mut World, host: HostId) -> Result<(), String> {
     let place = &mut world.hosts[host];
     let Some(routing) = place.routing.as_ref().filter(|_| place.booted) else { return Ok(()) };
-    let mask = |fits: &dyn Fn(Slot) -> bool| {
-        let slots = SAMPLES.iter().enumerate().filter(|(_, slot)| fits(Slot(**slot)));
-        slots.fold(0u16, |mask, (at, _)| mask | 1 << at)
-    };
-    place.serves = mask(&|slot| routing.route(slot, WRITE, || Presence::All) == Route::Here);
+    let transit = &routing.transit;
+    place.says = Word { leaving: transit.leaving.clone(), is_taking: !transit.strays.is_empty() };
+    place.serves = mask(|slot| routing.route(slot, WRITE, || Presence::All) == Route::Here);
     let mine = |slot| routing.owner(slot).is_some_and(|owner| owner.id == routing.my_id);
-    let owns = if routing.lame { 0 } else { mask(&mine) };
+    let owns = if routing.lame { 0 } else { mask(mine) };
     let new = owns & !std::mem::replace(&mut place.owns, owns);
     let epoch = place.node.as_ref().map_or(0, holdfast_cluster::Node::own_config_epoch);
+    // A new epoch is a new claim on all of them.
+    let new = if std::mem::replace(&mut place.owns_by, epoch) == epoch { new } else { owns };
     if new == 0 || world.checks.taken_over {
         return Ok(());
     }
@@ -90,6 +103,7 @@ pub fn flow(world: &mut World) -> Result<(), String> {
     for host in 0..world.hosts.len() {
         if let RoleChange::ReplicaOf { id, .. } = world.hosts[host].role {
             follow(world, host, id);
+            hear(world, host, id)?;
         }
     }
     for host in 0..world.hosts.len() {
@@ -142,6 +156,19 @@ fn follow(world: &mut World, host: HostId, primary: NodeId) {
     place.has_data_mark |= keys > 0;
     place.link_up = true;
     place.data.streamed(place.local(now));
+}
+
+/// A replica in sync hears what its primary says of slots that move.
+fn hear(world: &mut World, host: HostId, primary: NodeId) -> Result<(), String> {
+    let place = &world.hosts[host];
+    if world.checks.moving == 0 || !place.link_up || !place.runs(world.now) {
+        return Ok(());
+    }
+    let says = world.hosts.iter().find(|other| other.id == primary).map(|other| &other.says);
+    let Some(word) = says.filter(|says| **says != place.heard).cloned() else { return Ok(()) };
+    world.hosts[host].heard = word.clone();
+    let order = ClusterCommand::HearPrimary { promised: word.leaving, is_taking: word.is_taking };
+    world.tell(host, order).map(drop)
 }
 
 fn facts(world: &World, host: HostId) -> ReplicationFacts {

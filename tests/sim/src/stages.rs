@@ -10,7 +10,7 @@ use crate::network::HostId;
 use crate::world::World;
 
 /// The silence that the classic rule waits for, where ours is off, and ours.
-fn silence_ms(world: &World) -> u64 {
+pub(crate) fn silence_ms(world: &World) -> u64 {
     match world.config.silence_ms {
         0 => world.config.node_timeout_ms,
         ours => ours.min(world.config.node_timeout_ms),
@@ -211,7 +211,7 @@ fn has_heir(world: &World, host: HostId) -> bool {
 }
 
 /// A replica of this primary, in sync.
-fn is_heir(world: &World, host: HostId, primary: HostId) -> bool {
+pub(crate) fn is_heir(world: &World, host: HostId, primary: HostId) -> bool {
     let (place, id) = (&world.hosts[host], world.hosts[primary].id);
     let follows = matches!(place.role, RoleChange::ReplicaOf { id: of, .. } if of == id);
     follows && place.copy_of == Some(id) && place.link_up

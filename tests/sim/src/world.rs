@@ -15,7 +15,7 @@ use crate::checks::Checks;
 use crate::coverage::Coverage;
 use crate::dice::Dice;
 use crate::faults::Fault;
-use crate::host::{Held, Host};
+use crate::host::{Held, Host, Word};
 use crate::lists::Truth;
 use crate::network::{ConnId, End, HostId, Network};
 use crate::replication;
@@ -251,8 +251,9 @@ impl World {
             let ms = self.dice.between(2, 300);
             self.after(ms, Due::Resolve(host, life, Box::new(wish)));
         }
-        for answer in ready.answers {
-            self.answers.insert(answer.token.0, answer.result);
+        if !ready.answers.is_empty() {
+            self.hosts[host].held_answers.extend(ready.answers);
+            self.answer(host);
         }
         let place = &mut self.hosts[host];
         if place.node.is_none() || place.life != life {
@@ -260,11 +261,11 @@ impl World {
         }
         place.lease = ready.lease.unwrap_or(place.lease);
         place.watch_offset = ready.watch_offset.or(place.watch_offset);
+        if let Some(slots) = ready.drop_slots {
+            place.lists.delete(replication::samples_in(&slots));
+        }
         if ready.flush_all {
-            place.keys = 0;
-            place.lists.lose();
-            place.copy_of = None;
-            place.data.flushed();
+            place.flush();
         }
         if place.wake_at != self.now + wait {
             place.wake_at = self.now + wait;
@@ -283,6 +284,15 @@ impl World {
         replication::check_owners(self)
     }
 
+    /// Lets out the answers for which the disk has done its part.
+    pub(crate) fn answer(&mut self, host: HostId) {
+        let place = &mut self.hosts[host];
+        let durable = Some(place.durable_ticket);
+        for answer in place.held_answers.extract_if(.., |answer| answer.after <= durable) {
+            self.answers.insert(answer.token.0, answer.result);
+        }
+    }
+
     fn change_role(&mut self, host: HostId, role: RoleChange) {
         use RoleChange::{Primary, ReplicaOf};
         let place = &mut self.hosts[host];
@@ -295,7 +305,9 @@ impl World {
             place.sync_ends = None;
             place.link_up = false;
         }
-        place.data.take_role(&role, place.keys > 0);
+        if place.data.take_role(&role, place.keys > 0) {
+            place.heard = Word::default();
+        }
         place.role = role;
     }
 

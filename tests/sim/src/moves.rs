@@ -1,0 +1,354 @@
+//! M1: slots change hands, and at some moment of it the source, the target or both are lost.
+//!
+//! Both sides follow the real rules (`holdfast_cluster::handover`) and give the real orders to the
+//! cluster value. What the shell does between them is done here in the simplest way:
+//!
+//! ```text
+//!   source   Leave ─ durable, replicas know ─ closed ─ TAKE ──> target   ClaimSlots
+//!            silence: AskOutcome, and Keep when the target is gone
+//!   its replica, before it stands: AskOutcome
+//! ```
+//!
+//! *Never at both* is checked with every event (`checks.rs`), *never at neither* whenever somebody
+//! begins to serve (`lists.rs`). Not known here: how keys travel.
+
+use std::collections::BTreeMap;
+
+use holdfast_cluster::handover::{Arrival, Departure, News, Step, Verdict};
+use holdfast_cluster::{ClusterCommand, Reply, TransitChange};
+use holdfast_wire::slot::SlotSet;
+
+use crate::lists::bits;
+use crate::network::HostId;
+use crate::replication::SAMPLES;
+use crate::stages::{is_heir, silence_ms};
+use crate::world::{Due, START_MS, World};
+
+/// Between two looks of the shells while the slots move, and afterwards.
+const LOOK_MS: [u64; 2] = [2, 20];
+/// A move without faults is over within this time.
+const MOVE_MS: u64 = 1500;
+
+/// What the source waits for.
+#[derive(Debug, Clone, Copy)]
+enum Question {
+    Leave,
+    Outcome,
+    Keep,
+}
+
+struct Move {
+    source: HostId,
+    target: HostId,
+    /// Their lives when it began: the connection ends with either.
+    lives: [u32; 2],
+    /// The sample slot among those that move.
+    sample: usize,
+    slots: SlotSet,
+    course: Departure,
+    /// The life of the source to which `course` belongs.
+    course_life: u32,
+    asked: Option<(Question, u64)>,
+    /// The leave is durable, with this epoch.
+    leave: Option<u64>,
+    gone_since: Option<u64>,
+    /// TAKE is on its way: when it comes at the earliest, and its epoch.
+    take: Option<(u64, u64)>,
+    arrival: Option<Arrival>,
+    claim: Option<u64>,
+    /// Questions of the source's replicas.
+    heirs: BTreeMap<HostId, u64>,
+}
+
+/// Moves some slots and strikes meanwhile; at the end everybody runs, and the move is settled.
+///
+/// # Errors
+/// An invariant that broke, or the source waits for ever.
+pub fn moved(world: &mut World) -> Result<(), String> {
+    let Some(mut one) = Move::begin(world)? else { return Ok(()) };
+    let usual_ms = std::mem::replace(&mut world.replicate_ms, 20);
+    let stage = world.dice.index(6);
+    one.run(world, LOOK_MS[0], MOVE_MS, |one| one.stage() >= stage)?;
+    let ms = world.dice.between(0, 24);
+    one.run(world, 1, ms, |_| false)?;
+    let (source, target) = (one.source, one.target);
+    let victims: &[&[HostId]] = &[&[source], &[target], &[source, target]];
+    let mut lasts_ms = 0;
+    for victim in world.dice.one_of(victims).copied().unwrap_or_default() {
+        lasts_ms = strike(world, *victim).max(lasts_ms);
+    }
+    world.replicate_ms = usual_ms;
+    one.run(world, LOOK_MS[1], lasts_ms + LOOK_MS[1], |_| false)?;
+    let bound = crate::life::HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
+    one.run(world, LOOK_MS[1], bound, Move::is_over)?;
+    // A replica may still want to know.
+    one.run(world, LOOK_MS[1], 1000, |_| false)?;
+    if !one.is_over() {
+        return Err(format!("M1: {bound} ms after the faults the source is {:?}", one.course));
+    }
+    world.coverage.fault(match one.course {
+        Departure::Moved => "slots that left their source",
+        _ => "slots that stayed",
+    });
+    Ok(())
+}
+
+/// After so long a failed target is gone for good; as in the shell.
+fn gone_ms(world: &World) -> u64 {
+    1000 + world.config.node_timeout_ms / 2
+}
+
+/// Loses a host for a moment, until it is replaced, or until it is given up; tells for how long.
+fn strike(world: &mut World, victim: HostId) -> u64 {
+    let replaced_ms = silence_ms(world) + 1000;
+    let most = [200, replaced_ms, replaced_ms + gone_ms(world) + 1000][world.dice.index(3)];
+    let (ms, how) = (world.dice.between(most / 2, most), world.dice.index(4));
+    if world.verbose {
+        let how = ["killed", "killed, no data", "stopped", "cut off"][how];
+        println!("{:>8} FAULT {how} for {ms} ms host {victim}", world.now - START_MS);
+    }
+    match how {
+        0 | 1 => {
+            world.crash(victim, how == 0);
+            world.after(ms, Due::Start(victim));
+        }
+        2 => world.stop(victim, ms),
+        _ => {
+            world.network.isolate(victim, false);
+            world.after(ms, Due::Heal);
+        }
+    }
+    ms
+}
+
+impl Move {
+    fn begin(world: &mut World) -> Result<Option<Self>, String> {
+        let mut primaries: Vec<HostId> =
+            (0..world.hosts.len()).filter(|host| world.hosts[*host].owns != 0).collect();
+        if primaries.len() < 2 {
+            return Ok(None);
+        }
+        let source = primaries.swap_remove(world.dice.index(primaries.len()));
+        let target = primaries[world.dice.index(primaries.len())];
+        let Some(sample) = bits(world.hosts[source].owns).next() else { return Ok(None) };
+        let lives = [source, target].map(|host| world.hosts[host].life);
+        let one = Self {
+            source,
+            target,
+            lives,
+            sample,
+            slots: SlotSet::from_ranges(&[(SAMPLES[sample], SAMPLES[sample] + 9)]),
+            course: Departure::Flowing,
+            course_life: lives[0],
+            asked: None,
+            leave: None,
+            gone_since: None,
+            take: None,
+            arrival: Some(Arrival::Flowing),
+            claim: None,
+            heirs: BTreeMap::new(),
+        };
+        if world.verbose {
+            let now = world.now - START_MS;
+            println!("{now:>8} FAULT sample slot {sample} moves from host {source} to {target}");
+        }
+        world.checks.moving = 1 << sample;
+        world.truth.handed = Some((sample, source, target));
+        world.command(target, one.transit(TransitChange::Stray))?;
+        Ok(Some(one))
+    }
+
+    fn transit(&self, change: TransitChange) -> ClusterCommand {
+        ClusterCommand::Transit { slots: self.slots.clone(), change }
+    }
+
+    fn question(&self, world: &World) -> ClusterCommand {
+        let (owner, target) = (world.hosts[self.source].id, world.hosts[self.target].id);
+        ClusterCommand::AskOutcome { target, owner, slots: self.slots.clone() }
+    }
+
+    /// How far it has come, from 0 to 5.
+    fn stage(&self) -> usize {
+        match (self.course, self.arrival) {
+            (Departure::Flowing, _) => 0,
+            (Departure::Asking, _) => 1,
+            (Departure::Closing(_), _) => 2,
+            (Departure::Bound, Some(Arrival::Flowing)) => 3,
+            (Departure::Bound, Some(Arrival::Claiming)) => 4,
+            _ => 5,
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        matches!(self.course, Departure::Moved | Departure::Stayed)
+    }
+
+    fn run(
+        &mut self,
+        world: &mut World,
+        look_ms: u64,
+        ms_max: u64,
+        is_enough: impl Fn(&Self) -> bool,
+    ) -> Result<(), String> {
+        let until = world.now + ms_max;
+        while world.now < until && !is_enough(self) {
+            world.run_until(world.now + look_ms)?;
+            self.at_source(world)?;
+            self.at_target(world)?;
+            self.at_heirs(world)?;
+        }
+        Ok(())
+    }
+
+    /// The connection has ended, by a death or by the source's will.
+    fn is_hung_up(&self, world: &World) -> bool {
+        let is_dead = |(host, life): (HostId, u32)| {
+            world.hosts[host].node.is_none() || world.hosts[host].life != life
+        };
+        self.is_over() || [self.source, self.target].into_iter().zip(self.lives).any(is_dead)
+    }
+
+    fn passes(&self, world: &World) -> bool {
+        world.hosts[self.target].runs(world.now) && world.network.reaches(self.source, self.target)
+    }
+
+    fn at_source(&mut self, world: &mut World) -> Result<(), String> {
+        let place = &world.hosts[self.source];
+        if !place.runs(world.now) {
+            return Ok(());
+        }
+        if std::mem::replace(&mut self.course_life, place.life) != place.life {
+            self.course = if place.closed == 0 { Departure::Stayed } else { Departure::Bound };
+            (self.asked, self.gone_since) = (None, None);
+        }
+        if self.is_over() {
+            return Ok(());
+        }
+        let Some(news) = self.news(world) else { return Ok(()) };
+        let (question, order) = match self.course.on(news) {
+            Step::Nothing if self.course == Departure::Moved => {
+                world.hosts[self.source].closed = 0;
+                return Ok(());
+            }
+            Step::Nothing => return Ok(()),
+            Step::Close => {
+                world.hosts[self.source].closed = 1 << self.sample;
+                return Ok(());
+            }
+            Step::SayTake(epoch_max) => {
+                self.take = Some((world.now + world.dice.between(1, 10), epoch_max));
+                return Ok(());
+            }
+            Step::Open | Step::Revoke => {
+                world.hosts[self.source].closed = 0;
+                return world.tell(self.source, self.transit(TransitChange::Stay)).map(drop);
+            }
+            Step::AskLeave => {
+                (Question::Leave, self.transit(TransitChange::Leave(world.hosts[self.target].id)))
+            }
+            Step::AskOutcome => (Question::Outcome, self.question(world)),
+            Step::Keep => (Question::Keep, self.transit(TransitChange::Keep)),
+        };
+        self.asked = Some((question, world.tell(self.source, order)?));
+        Ok(())
+    }
+
+    /// What the source learns by this look.
+    fn news(&mut self, world: &mut World) -> Option<News> {
+        let routing = world.routing(self.source)?;
+        if routing.owner(self.slots.iter().next()?).is_none_or(|owner| owner.id != routing.my_id) {
+            return Some(News::Claimed);
+        }
+        if let Some((question, token)) = self.asked {
+            let answer = world.answers.remove(&token)?;
+            self.asked = None;
+            match (question, answer) {
+                (Question::Leave, Ok(Reply::Integer(epoch))) => self.leave = Some(epoch as u64),
+                (Question::Leave, _) => return Some(News::GiveUp),
+                (Question::Outcome, Ok(_)) => return Some(News::Void),
+                (Question::Keep, Ok(_)) => {
+                    world.coverage.fault("slots kept from a target that was gone");
+                    return Some(News::Kept);
+                }
+                (_, Err(_)) => {}
+            }
+        }
+        let stands = !self.is_hung_up(world) && self.passes(world) && self.arrival.is_some();
+        if self.course == Departure::Bound {
+            return (!stands).then(|| if self.is_gone(world) { News::Gone } else { News::Silence });
+        }
+        if !stands {
+            return Some(News::GiveUp);
+        }
+        let lists = world.hosts[self.source].lists;
+        world.hosts[self.target].lists.take_in(self.sample, &lists);
+        let world = &*world;
+        let replicas = |of| (0..world.hosts.len()).filter(move |host| is_heir(world, *host, of));
+        let has_it = |host: HostId| world.hosts[host].lists.has(self.sample);
+        let knows = |host: HostId| !world.hosts[host].heard.leaving.is_empty();
+        match self.course {
+            Departure::Flowing => replicas(self.target).all(has_it).then_some(News::NearlyDone),
+            Departure::Asking if replicas(self.source).all(knows) => self.leave.map(News::MayLeave),
+            Departure::Closing(_) => Some(News::AllSent),
+            _ => None,
+        }
+    }
+
+    fn is_gone(&mut self, world: &World) -> bool {
+        let place = &world.hosts[self.source];
+        let has_failed = place.routing.as_ref().is_some_and(|routing| {
+            routing.ok && routing.node(world.hosts[self.target].id).is_none_or(|node| node.failed)
+        });
+        let counts = has_failed && place.lease.allows(place.local(world.now));
+        self.gone_since = counts.then(|| self.gone_since.unwrap_or(world.now));
+        self.gone_since.is_some_and(|since| world.now - since >= gone_ms(world))
+    }
+
+    fn at_target(&mut self, world: &mut World) -> Result<(), String> {
+        let place = &world.hosts[self.target];
+        let Some(mut arrival) = self.arrival.filter(|_| place.runs(world.now)) else {
+            return Ok(());
+        };
+        let is_anew = place.life != self.lives[1];
+        if place.owns >> self.sample & 1 == 1 {
+            self.arrival = None;
+            return Ok(());
+        }
+        // What was said comes also when its speaker has died.
+        let passes = self.passes(world) && !is_anew;
+        if let Some((_, epoch_max)) = self.take.take_if(|(at, _)| passes && *at <= world.now)
+            && arrival.take()
+        {
+            let (slots, from) = (self.slots.clone(), world.hosts[self.source].id);
+            let claim = ClusterCommand::ClaimSlots { slots, from, epoch_max };
+            self.claim = Some(world.tell(self.target, claim)?);
+        }
+        let has_lost = self.claim.and_then(|token| world.answers.remove(&token)).is_some();
+        let is_left = self.is_hung_up(world) && self.take.is_none();
+        self.arrival = Some(arrival);
+        if is_anew || has_lost || (is_left && arrival.abandoned() == Verdict::Drop) {
+            self.arrival = None;
+            world.hosts[self.target].lists.delete(1 << self.sample);
+            world.tell(self.target, self.transit(TransitChange::Clean))?;
+        }
+        Ok(())
+    }
+
+    fn at_heirs(&mut self, world: &mut World) -> Result<(), String> {
+        for host in 0..world.hosts.len() {
+            let wants = |routing: &holdfast_cluster::SlotMap| routing.transit.wants_outcome;
+            if !world.hosts[host].routing.as_deref().is_some_and(wants) {
+                continue;
+            }
+            match self.heirs.get(&host).map(|token| world.answers.remove(token)) {
+                Some(None) => {}
+                Some(Some(Ok(_))) => {
+                    self.heirs.remove(&host);
+                    world.tell(host, self.transit(TransitChange::Stay))?;
+                }
+                _ => _ = self.heirs.insert(host, world.tell(host, self.question(world))?),
+            }
+        }
+        Ok(())
+    }
+}
