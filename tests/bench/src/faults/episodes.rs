@@ -83,7 +83,7 @@ fn key_of(shard: usize, number: usize) -> String {
 }
 
 /// Where the writer beside a server stands.
-fn beside(ip: Ipv4Addr) -> Ipv4Addr {
+pub fn beside(ip: Ipv4Addr) -> Ipv4Addr {
     let [a, b, c, d] = ip.octets();
     Ipv4Addr::new(a, b, c, d + 100)
 }

@@ -13,6 +13,7 @@
 
 mod alarms;
 mod client;
+mod deaths;
 mod episodes;
 mod journey;
 mod ledger;
@@ -69,6 +70,10 @@ struct Args {
     /// are episodes. Only Valkey 9 has the command as well.
     #[arg(long)]
     moving: bool,
+    /// Instead of faults: slots move, and at each stage of that the source, the target or both are
+    /// killed. Ours only.
+    #[arg(long)]
+    deaths: bool,
     /// Instead of faults: what looks like a dead primary and is none. Fails when somebody took
     /// over.
     #[arg(long, value_enum, value_delimiter = ',')]
@@ -127,6 +132,12 @@ fn run() -> Result<ExitCode, Failure> {
         let mut report = Report::default();
         suffer(&args, [&ours, &voters], args.episodes, &mut report)?;
         return report.end(args.json.as_deref());
+    }
+    if args.deaths {
+        let mut cluster =
+            Cluster::form(&program("holdfast", &args.ours, &["--enable-debug-command", "yes"]))?;
+        deaths::run(&mut cluster)?;
+        return Ok(ExitCode::SUCCESS);
     }
     let mut programs = vec![(program("holdfast", &args.ours, &[]), args.episodes)];
     for (name, path) in peers {

@@ -22,7 +22,7 @@ use crate::client::{Client, text};
 use crate::nodes::{BORDERS, Cluster, SHARDS};
 
 /// The first half of the first shard's slots.
-const MOVING: u16 = BORDERS[1] / 2;
+pub const MOVING: u16 = BORDERS[1] / 2;
 /// Counters that each client writes, and requests that it says at once.
 const COUNTERS: usize = 1000;
 const DEPTH: usize = 16;
@@ -66,7 +66,7 @@ struct Pusher {
 }
 
 /// Names in these slots, in the order of their numbers.
-fn names(slots: std::ops::Range<u16>, count: usize) -> Vec<String> {
+pub fn names(slots: std::ops::Range<u16>, count: usize) -> Vec<String> {
     let all = (0u64..).map(|n| format!("key:{n}"));
     all.filter(|name| slots.contains(&key_slot(name.as_bytes()).0)).take(count).collect()
 }
