@@ -5,7 +5,7 @@
 //! does, and shows replies as `redis-cli` does. `kubectl holdfast cli` runs it.
 //! Not known here: what commands mean.
 
-mod show;
+pub(crate) mod show;
 
 use std::collections::HashMap;
 use std::io::{self, BufRead, IsTerminal, Read, Write};

@@ -171,6 +171,8 @@ pub struct Client {
     pub paused: bool,
     /// ASKING was the last command.
     pub asking: bool,
+    /// SCRIPT DEBUG SYNC.
+    pub debugs: bool,
     /// READONLY is on.
     pub readonly: bool,
     /// It understands REDIRECT (CLIENT CAPA).
@@ -253,6 +255,7 @@ impl Client {
             promised: 0,
             paused: false,
             asking: false,
+            debugs: false,
             readonly: false,
             redirects: false,
             reply_mode: ReplyMode::On,

@@ -4,7 +4,7 @@ use holdfast_wire::resp::request::push_quoted;
 use holdfast_wire::resp::value::Value;
 
 /// For a terminal: numbered elements, quoted strings.
-pub(super) fn for_people(reply: &Value) -> Vec<u8> {
+pub(crate) fn for_people(reply: &Value) -> Vec<u8> {
     match reply {
         // Reports such as INFO's are made to be read as they are.
         Value::Bulk(bytes) if bytes.contains(&b'\n') && std::str::from_utf8(bytes).is_ok() => {

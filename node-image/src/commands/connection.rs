@@ -316,6 +316,7 @@ fn reset(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     client.db = 0;
     client.name.clear();
     client.asking = false;
+    client.debugs = false;
     client.readonly = false;
     client.redirects = false;
     client.no_evict = false;

@@ -78,7 +78,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "debug",
         arity: 3,
         since: "3.2.0",
-        summary: "Is there for tools that ask: scripts have no debugger here.",
+        summary: "Has this client's next script run step by step.",
         handler: debug,
         ..SUB
     },
@@ -138,7 +138,7 @@ const SUBCOMMANDS: &[Command] = &[
 const HELP: &[&str] = &[
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "DEBUG (YES|SYNC|NO)",
-    "    There is no debugger; only NO is taken.",
+    "    Run the next script step by step (SYNC). YES needs a fork, and is refused.",
     "EXISTS <sha1> [<sha1> ...]",
     "    Tell for each digest whether its script is known.",
     "FLUSH [ASYNC|SYNC]",
@@ -252,16 +252,22 @@ fn kill(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn debug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    match args.get(2) {
-        Some(word) if word.eq_ignore_ascii_case(b"no") => {
-            ctx.reply.ok();
-            Ok(Outcome::Done)
+    let debugs = match args.get(2).map(|word| word.to_ascii_lowercase()).as_deref() {
+        Some(b"no") => false,
+        Some(b"sync") => true,
+        Some(b"yes") => {
+            return Err(CommandError::new(
+                "ERR This server does not fork, so that what a debugged script writes would stay: \
+                 use SCRIPT DEBUG SYNC (redis-cli --ldb-sync-mode)",
+            ));
         }
-        Some(word) if word.eq_ignore_ascii_case(b"yes") || word.eq_ignore_ascii_case(b"sync") => {
-            Err(CommandError::new("ERR There is no script debugger in this server"))
-        }
-        _ => Err(CommandError::new("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
+        _ => return Err(CommandError::new("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
+    };
+    if let Some(client) = ctx.core.clients.get_mut(ctx.client) {
+        client.debugs = debugs;
     }
+    ctx.reply.ok();
+    Ok(Outcome::Done)
 }
 
 fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {

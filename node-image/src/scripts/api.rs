@@ -10,7 +10,7 @@ use mlua::{BorrowedBytes, Lua, MultiValue, Table, Value};
 use sha1::{Digest, Sha1};
 
 use super::host::{self, Host};
-use super::reply;
+use super::{debugger, engine, reply};
 use crate::commands::CommandError;
 
 /// The version that scripts are told: whose dialect the scripts' functions speak.
@@ -135,11 +135,24 @@ pub fn table(lua: &Lua, functions: bool) -> mlua::Result<Table> {
     if functions {
         return Ok(redis);
     }
-    // Effects are replicated in any case, and nobody debugs.
+    // Effects are replicated in any case.
     redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
-    redis.set("breakpoint", lua.create_function(|_, _: MultiValue| Ok(false))?)?;
-    redis.set("debug", lua.create_function(|_, _: MultiValue| Ok(()))?)?;
+    redis.set("breakpoint", lua.create_function(breakpoint)?)?;
+    redis.set("debug", lua.create_function(debug)?)?;
     Ok(redis)
+}
+
+fn breakpoint(lua: &Lua, _: MultiValue) -> mlua::Result<bool> {
+    Ok(engine::debugger(lua).inspect(|debugger| debugger.stop()).is_some())
+}
+
+fn debug(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
+    if let Some(debugger) = engine::debugger(lua) {
+        let line = engine::place_in_script(lua, 0).map_or(0, |place| place.line);
+        let shown: Vec<String> = args.iter().map(debugger::show).collect();
+        debugger.say(&format!("<debug> line {line}: {}", shown.join(", ")));
+    }
+    Ok(())
 }
 
 /// Raises the error that a command replied.

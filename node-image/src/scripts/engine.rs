@@ -21,6 +21,7 @@ use mlua::{
 };
 
 use super::api;
+use super::debugger::Debugger;
 use super::host::{self, Host};
 use super::libraries;
 use super::registration::{self, Registered};
@@ -82,6 +83,8 @@ pub struct Watch {
     killed: Cell<bool>,
     /// Where it was when that was decided.
     killed_at: RefCell<Option<Place>>,
+    /// Is asked before each line.
+    debugger: RefCell<Option<Rc<Debugger>>>,
 }
 
 /// A line of a script.
@@ -175,6 +178,13 @@ impl Engine {
     /// The state itself.
     pub fn lua(&self) -> &Lua {
         &self.lua
+    }
+
+    /// The next script has this source and is debugged; without one, none is any more.
+    pub(super) fn debug(&self, source: Option<&[u8]>) -> mlua::Result<Option<Rc<Debugger>>> {
+        let debugger = source.map(|source| Rc::new(Debugger::new(source, self.stand_in.clone())));
+        self.watch.debugger.replace(debugger.clone());
+        set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_LOOK).map(|()| debugger)
     }
 
     /// Bytes that the state holds.
@@ -338,6 +348,11 @@ pub fn look(lua: &Lua) -> mlua::Result<()> {
     watch.map_or(Ok(()), |watch| watch.look(lua))
 }
 
+/// The debugger of the script that runs.
+pub(super) fn debugger(lua: &Lua) -> Option<Rc<Debugger>> {
+    lua.app_data_ref::<Rc<Watch>>()?.debugger.borrow().clone()
+}
+
 impl Watch {
     /// So many instructions have run.
     fn count(self: &Rc<Self>, lua: &Lua, instructions: u32) -> mlua::Result<()> {
@@ -385,11 +400,27 @@ impl Watch {
 
 fn set_hook(lua: &Lua, watch: &Rc<Watch>, every: u32) -> mlua::Result<()> {
     let watch = Rc::clone(watch);
-    let triggers = HookTriggers::new().every_nth_instruction(every);
-    lua.set_global_hook(triggers, move |lua, _| watch.count(lua, every).map(|()| VmState::Continue))
+    let mut triggers = HookTriggers::new().every_nth_instruction(every);
+    triggers.every_line = watch.debugger.borrow().is_some() && !watch.killed.get();
+    lua.set_global_hook(triggers, move |lua, frame| {
+        if frame.event() != mlua::debug::DebugEvent::Line {
+            watch.count(lua, every)?;
+        } else if let Some((debugger, line)) = debugger(lua).zip(frame.current_line())
+            && frame.source().source.as_deref() == Some("@user_script")
+            && debugger.at_line(lua, line)
+        {
+            watch.end(lua)?;
+        }
+        Ok(VmState::Continue)
+    })
 }
 
-fn compile(lua: &Lua, source: &[u8], name: &str, env: Table) -> Result<Function, String> {
+pub(super) fn compile(
+    lua: &Lua,
+    source: &[u8],
+    name: &str,
+    env: Table,
+) -> Result<Function, String> {
     let chunk = lua.load(source).set_mode(mlua::chunk::ChunkMode::Text).set_environment(env);
     let name = name.replace('\0', " ");
     chunk.set_name(name).into_function().map_err(|error| match error {
@@ -409,7 +440,7 @@ fn compile_for_lua(
 }
 
 /// The line of the script that runs, seen from a level of the stack upwards.
-fn place_in_script(lua: &Lua, from: usize) -> Option<Place> {
+pub(super) fn place_in_script(lua: &Lua, from: usize) -> Option<Place> {
     const FRAMES_MAX: usize = 16;
     for level in from..from + FRAMES_MAX {
         let found = lua.inspect_stack(level, |frame| {

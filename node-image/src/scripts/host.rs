@@ -41,6 +41,12 @@ pub trait Host {
         None
     }
 
+    /// Says this to the client that debugs and waits for its next request; none when it has gone,
+    /// or the code is to end.
+    fn converse(&mut self, _answer: &[u8]) -> Option<Vec<Vec<u8>>> {
+        None
+    }
+
     /// Looks after the other clients; true when the code is to end.
     fn tick(&mut self) -> bool;
 }

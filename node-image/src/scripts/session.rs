@@ -5,14 +5,17 @@
 //! find the session, which borrows the request's [`Ctx`] (see [`super::host`]). Not known here:
 //! what commands do.
 
+use std::io::{self, ErrorKind, Read, Write};
 use std::rc::Rc;
 use std::time::Instant;
 
 use holdfast_wire::resp::reply::Bound;
+use holdfast_wire::resp::request::{Limits, Parser, Step};
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 use mlua::{Function, Value};
 
 use super::api;
+use super::debugger::Debugger;
 use super::engine::{Arguments, Ended, Engine, LOOK_EVERY, LUA_BYTES_MAX, Place};
 use super::host::Host;
 use super::{Running, ScriptFlags, reply};
@@ -20,9 +23,13 @@ use crate::commands::{CommandError, Ctx, Origin, Outcome};
 use crate::config::Name;
 use crate::execute::from_script::{self, Rules};
 use crate::monitor::Source;
+use crate::transport::Socket;
 
 /// Room for the reply of a command, to begin with.
 const REPLY_BYTES: usize = 128;
+
+/// The most that an order to the debugger may have.
+const ORDER_BYTES_MAX: usize = 64 << 10;
 
 /// What Lua could not hold need not be made.
 const BOUND: Bound = Bound { bytes_max: LUA_BYTES_MAX, has_memory: crate::memory::has_room_for };
@@ -49,6 +56,9 @@ struct Session<'c, 'x> {
     rules: Rules,
     resp3: bool,
     began: Instant,
+    debugger: Option<Rc<Debugger>>,
+    /// What the client that debugs has sent.
+    heard: Vec<u8>,
 }
 
 /// Runs a program; `read_only` for the commands that end in `_RO`.
@@ -78,6 +88,7 @@ pub fn run(
         .map_err(|error| CommandError::text(format!("ERR failed to call the script: {error}")))?;
     // Arguments of a function, globals of a script.
     let arguments = if program.is_function { Arguments::Given } else { Arguments::Global };
+    let debugger = begin_to_debug(ctx, program)?;
     ctx.core.show_in_any_case(Source::Client(ctx.client), ctx.db, ctx.command, ctx.args);
     let began = Instant::now();
     ctx.core.scripts.running = Some(Running {
@@ -91,15 +102,46 @@ pub fn run(
     });
     let (id, slot) = (ctx.client, ctx.core.current_slot);
     let db = ctx.core.clients.get(id).map(|client| client.db);
-    let mut session = Session { ctx, rules, resp3: false, began };
+    let mut session = Session { ctx, rules, resp3: false, began, debugger, heard: Vec::new() };
     let (function, look_at) = (&program.function, began + LOOK_EVERY);
     let ended = program.engine.invoke(&mut session, function, arguments(keys, argv), look_at);
+    if let Some(debugger) = session.debugger.take() {
+        session.send(&debugger.last_answer());
+        session.ctx.core.close_after_reply(id);
+        // A hook that stays finds no debugger, and costs a little time.
+        let _ = program.engine.debug(None);
+    }
     let Session { ctx, resp3, .. } = session;
     ctx.core.scripts.running = None;
     ctx.core.current_slot = slot;
     if let (Some(db), Some(client)) = (db, ctx.core.clients.get_mut(id)) {
         client.db = db;
     }
+    conclude(ctx, program, ended, resp3)
+}
+
+/// The debugger of a script whose client has asked for one. It speaks past the client's queue of
+/// replies, so that must be empty.
+fn begin_to_debug(ctx: &Ctx<'_>, program: &Program) -> Result<Option<Rc<Debugger>>, CommandError> {
+    let client = ctx.core.clients.get(ctx.client);
+    let Some(client) = client.filter(|client| client.debugs && !program.is_function) else {
+        return Ok(None);
+    };
+    if ctx.in_exec || !ctx.reply.is_empty() || !client.output.is_empty() {
+        return Err(CommandError::new(
+            "ERR a script is debugged outside of pipelines and transactions only",
+        ));
+    }
+    let begun = program.engine.debug(ctx.core.scripts.text(program.name.as_bytes()));
+    begun.map_err(|error| CommandError::text(format!("ERR {}", api::error_text(&error))))
+}
+
+fn conclude(
+    ctx: &mut Ctx<'_>,
+    program: &Program,
+    ended: mlua::Result<Ended>,
+    resp3: bool,
+) -> Result<Outcome, CommandError> {
     match ended {
         Ok(Ended::Well(value)) => answer(ctx, program, value, resp3),
         Ok(Ended::Failed(error)) => fail(ctx, &program.name, &error),
@@ -198,13 +240,70 @@ fn check(ctx: &mut Ctx<'_>, flags: ScriptFlags, read_only: bool) -> Result<(), C
     Ok(())
 }
 
+impl Session<'_, '_> {
+    /// Waits until the client's socket has moved some bytes, and tells how many; none when it has
+    /// ended or the script is to. Others are looked after meanwhile.
+    fn transfer(&mut self, mut by: impl FnMut(&mut Socket) -> io::Result<usize>) -> Option<usize> {
+        loop {
+            let client = self.ctx.core.clients.get_mut(self.rules.client)?;
+            let socket = client.socket.as_mut()?;
+            socket.push().ok()?;
+            match by(socket) {
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+                moved => return moved.ok().filter(|count| *count > 0),
+            }
+            if self.tick() {
+                return None;
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+
+    fn send(&mut self, mut bytes: &[u8]) -> Option<()> {
+        while !bytes.is_empty() {
+            bytes = bytes.get(self.transfer(|socket| socket.write(bytes))?..)?;
+        }
+        Some(())
+    }
+}
+
 impl Host for Session<'_, '_> {
+    fn converse(&mut self, answer: &[u8]) -> Option<Vec<Vec<u8>>> {
+        self.send(answer)?;
+        let (limits, mut piece) = (Limits::authenticated(ORDER_BYTES_MAX), [0; 4096]);
+        while self.heard.len() <= ORDER_BYTES_MAX && !self.tick() {
+            let mut parser = Parser::new();
+            let (words, end) = match parser.next(&self.heard, 0, &limits).ok()? {
+                Step::Inline { words, end } => (words, end),
+                Step::Request { end } => {
+                    let words =
+                        parser.args().iter().filter_map(|word| self.heard.get(word.clone()));
+                    (words.map(<[u8]>::to_vec).collect(), end)
+                }
+                Step::Incomplete => {
+                    let count = self.transfer(|socket| socket.read(&mut piece))?;
+                    self.heard.extend_from_slice(piece.get(..count)?);
+                    continue;
+                }
+            };
+            self.heard.drain(..end);
+            return Some(words);
+        }
+        None
+    }
+
     fn command(&mut self, words: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
         let protocol = if self.resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         let mut reply =
             ReplyBuf::from_bytes(Vec::with_capacity(REPLY_BYTES), protocol).within(BOUND);
         let core = &mut *self.ctx.core;
-        let error = match from_script::call(core, &mut self.rules, words, &mut reply) {
+        let called = from_script::call(core, &mut self.rules, words, &mut reply);
+        if let Some(debugger) = &self.debugger {
+            let shown = called.as_ref().map(|()| reply.as_bytes());
+            debugger.note_command(words, shown.map_err(CommandError::as_str));
+        }
+        let error = match called {
             Ok(()) if reply.is_over() => REPLY_TOO_LARGE,
             Ok(()) => return Ok(reply),
             Err(error) => error,

@@ -365,3 +365,46 @@ fn what_takes_long_inside_one_function_of_the_language_can_be_ended_too() {
         assert_eq!(other.ask("PING"), "PONG");
     }
 }
+
+#[test]
+fn a_script_that_is_debugged_stops_at_its_lines_and_shows_what_it_does() {
+    let node = Node::start(&[]);
+    let mut client = node.client();
+    assert_eq!(client.ask("SCRIPT DEBUG SYNC"), "OK");
+    let script = "local n = redis.call('incr', KEYS[1])\nredis.debug({n, a = 'b'})\n\
+                  redis.call('incr', KEYS[1])\nreturn n";
+    assert!(text(&client.call(&["EVAL", script, "1", "k"])).contains("Stopped at 1"));
+    for (order, told) in [
+        ("step", "<redis> incr k <reply> (integer) 1 * Stopped at 2"),
+        ("break 4", "#4   return n"),
+        ("continue", "<debug> line 2: {1; \"a\"=\"b\"} * Stopped at 4, stop reason = break point"),
+        ("redis get k", "<reply> \"2\""),
+        ("eval KEYS[1] .. redis.call('get', 'k')", "<retval> \"k2\""),
+        ("trace", "->#4"),
+        ("c", "<endsession>"),
+    ] {
+        let answer = client.ask(order);
+        assert!(answer.contains(told), "{order}: {answer}");
+    }
+    assert_eq!(client.receive(), Value::Integer(1));
+    assert_eq!(text(&node.client().call(&["EVAL", script, "1", "k"])), "3");
+}
+
+#[test]
+fn a_script_that_stands_in_the_debugger_ends_by_an_order_or_with_its_client() {
+    let node = Node::start(&["--busy-reply-threshold", "20"]);
+    let mut other = node.client();
+    for (order, goes) in [("help", false), ("eval while 1 do end", false), ("help", true)] {
+        let mut client = node.client();
+        client.ask("SCRIPT DEBUG SYNC");
+        client.call(&["EVAL", "return 1", "0"]);
+        client.send_raw(format!("{order}\r\n").as_bytes());
+        assert!(other.ask("PING").starts_with("-BUSY"));
+        if goes {
+            drop(client);
+        } else {
+            assert_eq!(other.ask("SCRIPT KILL"), "OK");
+        }
+        eventually("it has ended", || other.ask("PING") == "PONG");
+    }
+}
