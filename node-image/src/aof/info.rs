@@ -64,7 +64,7 @@ mod tests {
             core.shared.stats.aof_waiting_bytes.set(WAITING_BYTES_MAX);
             for _ in 0..3 {
                 let names = core.replication.history.names();
-                let batch = Batch { bytes: vec![0], end: 0, names, is_last: false };
+                let batch = Batch { bytes: vec![0], end: 0, names, is_last: false, time_s: None };
                 send(&mut core, Some(batch), 0);
                 assert_eq!(core.shared.stats.aof_delays.get(), delays);
             }

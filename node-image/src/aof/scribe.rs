@@ -22,6 +22,8 @@ pub struct Batch {
     pub names: StreamNames,
     /// The node stops in an orderly way, and the log with it.
     pub is_last: bool,
+    /// The time that is told before it, in Unix seconds.
+    pub time_s: Option<i64>,
 }
 
 /// What is written down and not handed over yet.
@@ -36,6 +38,8 @@ pub(super) struct Scribe {
     selected_inside: bool,
     /// The last time that the file tells, in Unix seconds.
     stamped_s: i64,
+    /// The next batch tells it.
+    time_s: Option<i64>,
 }
 
 impl Scribe {
@@ -84,18 +88,25 @@ impl Scribe {
     }
 
     /// `aof-timestamp-enabled`: a line with the time, at most one a second, by which the file
-    /// can be cut back to a moment (redis-check-aof --truncate-to-timestamp).
+    /// can be cut back to a moment (redis-check-aof --truncate-to-timestamp). It stands between
+    /// two batches, so that such a cut tears none.
     pub fn stamp(&mut self, now_s: i64) {
         if !self.bytes.is_empty() && self.stamped_s != now_s {
             self.stamped_s = now_s;
-            self.bytes.splice(0..0, format!("#TS:{now_s}\r\n").into_bytes());
+            self.time_s = Some(now_s);
         }
     }
 
     /// What was written down, when there is something.
     pub fn take(&mut self, names: StreamNames) -> Option<Batch> {
         let bytes = std::mem::take(&mut self.bytes);
-        (!bytes.is_empty()).then_some(Batch { bytes, end: self.at, names, is_last: false })
+        (!bytes.is_empty()).then_some(Batch {
+            bytes,
+            end: self.at,
+            names,
+            is_last: false,
+            time_s: self.time_s.take(),
+        })
     }
 
     /// The last batch of a log that ends at `end`; none when a transaction is half written.
@@ -108,7 +119,7 @@ impl Scribe {
             write_gap(&mut bytes, end - self.at);
         }
         self.at = end;
-        Some(Batch { bytes, end, names, is_last: true })
+        Some(Batch { bytes, end, names, is_last: true, time_s: None })
     }
 }
 

@@ -111,6 +111,12 @@ impl Tail {
     fn read_batch(&mut self, out: &mut Vec<u8>) -> Result<bool, String> {
         loop {
             let rest = self.buffer.get(self.done..).unwrap_or_default();
+            if rest.starts_with(b"#TS:")
+                && let Some(end) = rest.iter().position(|byte| *byte == b'\n')
+            {
+                self.done += end + 1;
+                continue;
+            }
             match find(rest) {
                 Found::Batch(line, line_bytes) => {
                     let whole = line_bytes + line.bytes;

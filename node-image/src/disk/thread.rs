@@ -205,9 +205,12 @@ impl Disk {
             end: batch.end,
             sum: crc32c::crc32c(&batch.bytes),
             names: (self.said != Some(batch.names)).then_some(batch.names),
-            is_durable_before: self.pending.is_empty() && !self.unsynced,
+            is_durable_before: self.pending.is_empty() && !self.unsynced && batch.time_s.is_none(),
             is_last: batch.is_last,
         };
+        if let Some(time_s) = batch.time_s {
+            self.pending.extend_from_slice(format!("#TS:{time_s}\r\n").as_bytes());
+        }
         line.write(&mut self.pending);
         let line_bytes = self.pending.len() - before;
         self.setup.waiting_bytes.add(line_bytes as i64);

@@ -33,8 +33,10 @@ impl World {
     fn append(&mut self, end: u64) {
         let names = StreamNames { id: [b'a'; 40], second: None };
         let bytes = b"*1\r\n$4\r\nPING\r\n".to_vec();
-        self.disk
-            .take(ToDisk::Append { batch: Some(Batch { bytes, end, names, is_last: false }), end });
+        self.disk.take(ToDisk::Append {
+            batch: Some(Batch { bytes, end, names, is_last: false, time_s: None }),
+            end,
+        });
     }
 
     /// The next increment is a device.
