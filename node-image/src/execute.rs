@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use holdfast_wire::resp::{Mark, ReplyBuf};
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use crate::clients::{Blocked, ClientId, ReplyMode};
+use crate::clients::{Blocked, ClientId, ClientKind, ReplyMode};
 use crate::commands::{
     AnswerToken, Command, CommandError, Ctx, Flags, Origin, Outcome, TimeoutReply, table,
 };
@@ -67,8 +67,36 @@ fn close_reply(core: &mut Core, id: ClientId, mut reply: ReplyBuf) {
     }
 }
 
-/// Runs or refuses one request of a client.
+/// Runs or refuses one request of a client. A replica would take a reply for a part of its stream:
+/// who asks for one is cut off.
 fn run_request(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut ReplyBuf) -> Ran {
+    if core.clients.get(id).is_none_or(|client| client.kind != ClientKind::Replica) {
+        return admit_and_run(core, id, args, reply);
+    }
+    let mut unsent = ReplyBuf::default();
+    let ran = admit_and_run(core, id, args, &mut unsent);
+    if !unsent.is_empty() {
+        let name = match checks::find(args).map(table::full_name) {
+            Ok(("", name)) => name.to_owned(),
+            Ok((container, name)) => format!("{container}|{name}"),
+            Err(_) => "unknown".to_owned(),
+        };
+        if let Some(error) = unsent.as_bytes().strip_prefix(b"-") {
+            let error = String::from_utf8_lossy(error.trim_ascii_end());
+            tracing::warn!(
+                "== CRITICAL == This master is sending an error to its replica: {error}"
+            );
+        }
+        let replica = crate::replication::feed::name(core, id);
+        tracing::warn!(
+            "Replica generated a reply to command '{name}', disconnecting it: {replica}"
+        );
+        core.close(id);
+    }
+    ran
+}
+
+fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut ReplyBuf) -> Ran {
     if args.is_empty() {
         return Ran::Yes;
     }

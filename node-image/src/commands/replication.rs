@@ -103,7 +103,11 @@ fn psync(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         failover::take_over(ctx.core, id)?;
     }
     may_be_followed(ctx)?;
-    let next = parse_i64(next).ok_or(CommandError::NOT_AN_INTEGER)?;
+    let Some(next) = parse_i64(next) else {
+        let name = feed::name(ctx.core, ctx.client);
+        tracing::warn!("Replica {name} asks for synchronization but with a wrong offset");
+        return Err(CommandError::NOT_AN_INTEGER);
+    };
     let asked = u64::try_from(next).ok().and_then(|next| next.checked_sub(1));
     let asked = asked.filter(|_| *id != b"?").map(|offset| (*id, offset));
     let out = feed::on_psync(ctx.core, ctx.client, asked);

@@ -118,10 +118,13 @@ pub(super) fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
         Some(b"+FULLRESYNC") => {
             let id = words.next().and_then(StreamId::parse);
             let offset = words.next().and_then(|word| std::str::from_utf8(word).ok()?.parse().ok());
+            // The log must have room to go on from there.
+            let offset = offset.filter(|offset| i64::try_from(*offset).is_ok());
             let (Some(id), Some(offset)) = (id, offset) else {
                 return Err(format!("the primary's answer is '{}'", line.escape_ascii()));
             };
             tracing::info!("Full resync from master: {id}:{offset}");
+            tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
             let receive = Box::new(Receive::new(&core.store, Arc::clone(&core.config)));
             if let Some(following) = &mut core.replication.following {
                 following.stage = Stage::Receiving { id, offset, receive };

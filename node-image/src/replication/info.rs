@@ -25,10 +25,8 @@ pub fn append_info(core: &Core, out: &mut String) {
         let ip = feed::ip(core, replica.client);
         let state = match replica.stage {
             Stage::Online => "online",
-            Stage::FromFile | Stage::Snapshot(_) | Stage::Loading(_) | Stage::Loaded(_) => {
-                "send_bulk"
-            }
-            Stage::Greeting | Stage::Waiting => "wait_bgsave",
+            Stage::FromFile | Stage::Loading(_) | Stage::Loaded(_) => "send_bulk",
+            Stage::Greeting | Stage::Waiting | Stage::Snapshot(_) => "wait_bgsave",
         };
         let lag = (core.now_ms - replica.acked_ms) / 1000;
         let _ = write!(

@@ -194,6 +194,9 @@ pub fn drop_link(core: &mut Core) {
 
 pub(super) fn fail(core: &mut Core, why: &str) {
     tracing::warn!("MASTER <-> REPLICA sync: {why}");
+    if let Some(bytes) = core.replication.following.as_ref().and_then(Following::receiving_bytes) {
+        tracing::warn!("Internal error in RDB reading at offset {bytes}: the old data stays");
+    }
     drop_link(core);
 }
 
