@@ -9,12 +9,16 @@
 
 use std::collections::VecDeque;
 use std::fmt::Write;
+use std::path::Path;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use holdfast_store::aof::Manifest;
 use holdfast_store::aof::batch::BatchLine;
+use holdfast_store::store::LOOK_AHEAD_MAX;
 
-use super::load::{LoadError, LoadOptions, Loaded, Loader, Progress};
+use super::load::ahead::{Ahead, Part};
+use super::load::{LoadError, LoadOptions, Loaded, Loader, LogEnd};
 use super::set::{self, AofError, AofSet};
 use super::{mark, names, save};
 use crate::commands::Origin;
@@ -27,8 +31,6 @@ use crate::replication;
 
 /// Time for loading between two turns of the event loop.
 const TURN_BUDGET: Duration = Duration::from_millis(10);
-/// Things loaded between two looks at the clock.
-const LOADED_PER_LOOK: usize = 64;
 
 /// The running or finished load.
 #[derive(Debug, Default)]
@@ -40,6 +42,8 @@ pub(crate) struct Boot {
     keys: u64,
     /// Keys that were left out, since their time was over.
     expired: u64,
+    /// Their databases and names, while the backlog can hold their ends, and the bytes of all these.
+    left_out: (Vec<(usize, Vec<u8>)>, usize),
 }
 
 /// What the data that is read meets.
@@ -84,18 +88,13 @@ pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), Boot
     save::remove_abandoned(&core.config);
     let (manifest, loader) = source(core)?;
     let found = loader.is_some();
-    let mut loader = loader.unwrap_or_else(|| Loader::of(VecDeque::new(), options(core)));
+    let loader = loader.unwrap_or_else(|| Loader::of(VecDeque::new(), options(core)));
     core.persistence.boot.is_loading = true;
-    while !slice(core, &mut loader, Over::Nothing)? {
-        core.persistence.boot.progress = loader.progress();
-        turn(core);
-        if core.exit_code.is_some() {
-            return Ok(());
-        }
+    let mut end = read(core, loader, Over::Nothing, turn)?;
+    if core.exit_code.is_some() {
+        return Ok(());
     }
-    core.persistence.boot.progress = loader.progress();
     core.persistence.boot.is_loading = false;
-    let mut end = loader.log_end();
     if let Some(end) = &mut end
         && manifest.is_some()
         && !core.config.yes(Name::Appendonly)
@@ -105,6 +104,7 @@ pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), Boot
     }
     let stream_db = core.clients.get(core.loader_client).map_or(0, |loader| loader.db);
     replication::resume::resume(core, end, stream_db);
+    log_left_out(core);
     finish(core, manifest, found, end.is_some_and(|end| end.is_orderly))
 }
 
@@ -138,9 +138,8 @@ fn options(core: &Core) -> LoadOptions {
 /// Reads the snapshot file in one go (DEBUG RELOAD), over what is in the store.
 pub(crate) fn reload_snapshot(core: &mut Core, over: Over) -> Result<(), BootError> {
     let path = path_in_dir(&core.config, core.config.text(Name::Dbfilename));
-    let mut loader = Loader::of_snapshot(path, core.store.limits());
-    while !slice(core, &mut loader, over)? {}
-    Ok(())
+    let loader = Loader::of_snapshot(path, core.store.limits());
+    read(core, loader, over, &mut |_| {}).map(drop)
 }
 
 /// Reads the append-only set into an empty store, in one go (DEBUG LOADAOF).
@@ -152,9 +151,8 @@ pub(super) fn reload_set(core: &mut Core) -> Result<(), BootError> {
         client.db = 0;
     }
     let options = LoadOptions { cut_torn_tail: false, limits: core.store.limits() };
-    let mut loader = Loader::of_set(&names, &manifest, options);
-    while !slice(core, &mut loader, Over::Nothing)? {}
-    Ok(())
+    let loader = Loader::of_set(&names, &manifest, options);
+    read(core, loader, Over::Nothing, &mut |_| {}).map(drop)
 }
 
 /// True until the start has read its data.
@@ -162,32 +160,62 @@ pub(crate) fn is_loading(core: &Core) -> bool {
     core.persistence.boot.is_loading
 }
 
-/// True at the end of the data.
-fn slice(core: &mut Core, loader: &mut Loader, over: Over) -> Result<bool, BootError> {
-    let began = Instant::now();
-    while began.elapsed() < TURN_BUDGET {
-        for _ in 0..LOADED_PER_LOOK {
-            match loader.go_on()? {
-                Progress::Loaded(loaded) => {
-                    let is_command = matches!(loaded, Loaded::Command(_));
-                    take(core, loaded, over).map_err(|why| {
-                        let advice = if is_command { advice(loader) } else { String::new() };
-                        BootError::Content(why + &advice)
-                    })?;
-                }
-                // A large value takes many steps.
-                Progress::Reading => break,
-                Progress::Done => return Ok(true),
+/// Takes everything in, unless the node is to end meanwhile, and tells where the log ends.
+fn read(
+    core: &mut Core,
+    loader: Loader,
+    over: Over,
+    turn: &mut dyn FnMut(&mut Core),
+) -> Result<Option<LogEnd>, BootError> {
+    let failed = |why: String| BootError::Content(format!("failed to read the files: {why}"));
+    let ahead = Ahead::start(loader).map_err(|error| failed(error.to_string()))?;
+    let mut turned = Instant::now();
+    loop {
+        let part = match ahead.parts.recv_timeout(TURN_BUDGET) {
+            Ok(part) => part,
+            Err(RecvTimeoutError::Timeout) => Part::default(),
+            Err(error) => return Err(failed(error.to_string())),
+        };
+        core.persistence.boot.progress = core.persistence.boot.progress.max(part.progress);
+        let mut left = part.loaded.into_iter();
+        loop {
+            // Most data is in the first database; elsewhere nothing is lost but a little time.
+            core.store.look_ahead(0, left.as_slice().iter().filter_map(|(one, _)| key_of(one)));
+            for (loaded, end) in left.by_ref().take(LOOK_AHEAD_MAX) {
+                let end = end.filter(|_| matches!(loaded, Loaded::Command(_)));
+                take(core, loaded, over)
+                    .map_err(|why| BootError::Content(why + &advice(ahead.last_file().zip(end))))?;
+            }
+            if turned.elapsed() >= TURN_BUDGET {
+                turn(core);
+                turned = Instant::now();
+            }
+            if core.exit_code.is_some() {
+                return Ok(None);
+            }
+            if left.len() == 0 {
+                break;
             }
         }
+        if let Some(end) = part.end {
+            return Ok(end?);
+        }
     }
-    Ok(false)
+}
+
+/// The key that it is most likely about.
+fn key_of(loaded: &Loaded) -> Option<&[u8]> {
+    match loaded {
+        Loaded::Entry { key, .. } => Some(key),
+        Loaded::Command(args) => args.get(1).map(Vec::as_slice),
+        _ => None,
+    }
 }
 
 /// How to start without a command that fails. Where other files follow, cutting this one would
 /// leave a gap.
-fn advice(loader: &Loader) -> String {
-    let Some((path, end)) = loader.place_in_last() else { return String::new() };
+fn advice(place: Option<(&Path, u64)>) -> String {
+    let Some((path, end)) = place else { return String::new() };
     format!(
         ". A replica or a backup may have newer data; `holdfast-node check-aof --fix --before={} \
          {}` gives up this command and what follows, and keeps a copy",
@@ -211,7 +239,7 @@ fn take(core: &mut Core, loaded: Loaded, over: Over) -> Result<(), String> {
                 return Err(format!("there is a key '{}' already", key.escape_ascii()));
             }
             if expires_at_ms.is_some_and(|at_ms| at_ms < core.now_ms as u64) && is_primary(core) {
-                core.persistence.boot.expired += 1;
+                leave_out(core, db, key);
                 return Ok(());
             }
             let expiry_ms = expires_at_ms.map(|at_ms| i64::try_from(at_ms).unwrap_or(i64::MAX));
@@ -250,6 +278,33 @@ fn take(core: &mut Core, loaded: Loaded, over: Over) -> Result<(), String> {
         Loaded::Aux(..) => {}
     }
     Ok(())
+}
+
+fn leave_out(core: &mut Core, db: usize, key: Vec<u8>) {
+    const DEL_BYTES: usize = b"*2\r\n$3\r\nDEL\r\n$1\r\n\r\n".len();
+    let boot = &mut core.persistence.boot;
+    boot.expired += 1;
+    if !boot.is_loading {
+        return core.unit.push_loose(db, None, &[&b"DEL"[..], &key]);
+    }
+    let (keys, bytes) = &mut boot.left_out;
+    *bytes += DEL_BYTES + key.len();
+    if *bytes <= core.log.backlog_bytes_max() {
+        keys.push((db, key));
+    }
+}
+
+/// Replicas that go on from the snapshot's place still have the keys that were left out, and never
+/// end one by themselves. They hear of each, or of too many by a full sync.
+fn log_left_out(core: &mut Core) {
+    let (keys, bytes) = std::mem::take(&mut core.persistence.boot.left_out);
+    if bytes > core.log.backlog_bytes_max() {
+        return core.log.pass(bytes);
+    }
+    for (db, key) in keys {
+        core.unit.push_loose(db, None, &[&b"DEL"[..], &key]);
+        core.end_unit();
+    }
 }
 
 /// A node of its own, which alone says when its keys are gone. A replica hears of it, and what

@@ -12,6 +12,7 @@
 //! Anything else that cannot be read is refused with file and offset, because what follows cannot
 //! be trusted. Not known here: what the commands do to the store.
 
+pub(crate) mod ahead;
 pub(crate) mod batches;
 mod error;
 

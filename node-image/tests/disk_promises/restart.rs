@@ -180,3 +180,23 @@ fn redis_own_check_accepts_the_file_with_its_lines() {
     server.restart();
     assert_eq!(content(&server, 2), before);
 }
+
+/// The story: the start left such keys out and told nobody. Replicas kept them for ever.
+#[test]
+fn replicas_hear_of_keys_whose_time_ended_while_their_primary_was_away() {
+    let root = tempfile::tempdir().unwrap();
+    let mut primary =
+        Server::ours(root.path(), &["--save", "3600 1", "--enable-debug-command", "yes"]);
+    let replica = Server::ours(root.path(), &[]);
+    assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
+    until("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
+    for order in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET stays 1", "SET goes 1 PX 5"] {
+        assert_eq!(primary.ask(order), "OK");
+    }
+    until("both have come", || (replica.ask("DBSIZE") == "2").then_some(()));
+    until("its time is over", || (replica.ask("EXISTS goes") == "0").then_some(()));
+    primary.terminate();
+    primary.restart();
+    until("it has gone", || (replica.ask("DBSIZE") == "1").then_some(()));
+    assert_eq!(primary.info("sync_full"), "0");
+}

@@ -1,0 +1,74 @@
+//! A start reads on two processors: files are read, summed and decoded on a thread of their own,
+//! while the core takes in what came before.
+//!
+//! Only a few parts are on their way, so the thread is never far ahead. Not known here: what the
+//! core does with them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, sync_channel};
+
+use super::{LoadError, Loaded, Loader, LogEnd, Progress};
+
+/// Parts between the thread and the core.
+const PARTS_MAX: usize = 4;
+/// A part ends with a piece of the file, or with so many things.
+const LOADED_MAX: usize = 1024;
+
+/// Things that follow each other in one file.
+#[derive(Debug, Default)]
+pub struct Part {
+    /// Each with the offset behind it, where that is one in the last file.
+    pub loaded: Vec<(Loaded, Option<u64>)>,
+    /// Bytes read so far and bytes in all.
+    pub progress: (u64, u64),
+    /// Nothing follows: where the log ends, or why the rest cannot be read.
+    pub end: Option<Result<Option<LogEnd>, LoadError>>,
+}
+
+/// The core's end; dropping it ends the thread.
+#[derive(Debug)]
+pub struct Ahead {
+    /// The parts, in order.
+    pub parts: Receiver<Part>,
+    last_file: Option<PathBuf>,
+}
+
+impl Ahead {
+    /// Begins to read.
+    pub fn start(mut loader: Loader) -> io::Result<Self> {
+        let last_file = loader.files.back().cloned();
+        let (sender, parts) = sync_channel(PARTS_MAX);
+        std::thread::Builder::new().name("load".to_owned()).spawn(move || {
+            loop {
+                let part = next_part(&mut loader);
+                let is_last = part.end.is_some();
+                if sender.send(part).is_err() || is_last {
+                    return;
+                }
+            }
+        })?;
+        Ok(Self { parts, last_file })
+    }
+
+    /// The last of the files.
+    pub fn last_file(&self) -> Option<&Path> {
+        self.last_file.as_deref()
+    }
+}
+
+fn next_part(loader: &mut Loader) -> Part {
+    let mut part = Part::default();
+    while part.end.is_none() && part.loaded.len() < LOADED_MAX {
+        match loader.go_on() {
+            Ok(Progress::Loaded(loaded)) => {
+                part.loaded.push((loaded, loader.place_in_last().map(|(_, end)| end)));
+            }
+            Ok(Progress::Reading) => break,
+            Ok(Progress::Done) => part.end = Some(Ok(loader.log_end())),
+            Err(error) => part.end = Some(Err(error)),
+        }
+    }
+    part.progress = loader.progress();
+    part
+}
