@@ -202,13 +202,11 @@ fn parse_line(line: &str) -> Result<AofFile, &'static str> {
             "file" if value.contains('/') => {
                 return Err("Invalid AOF manifest file format: a file name has a path");
             }
-            "file" => name = Some(value.clone()),
+            "file" => name = Some(value.clone()).filter(|name| !name.is_empty()),
             "seq" => {
-                seq = Some(
-                    value
-                        .parse()
-                        .map_err(|_| "Invalid AOF manifest file format: seq is not a number")?,
-                );
+                // Redis' range, which leaves room for the next ones.
+                let number = value.parse().ok().filter(|seq| i64::try_from(*seq).is_ok());
+                seq = Some(number.ok_or("Invalid AOF manifest file format: seq is not a number")?);
             }
             "type" => {
                 kind = Some(match value.as_str() {

@@ -1,15 +1,16 @@
 //! CRC-64 in the Jones variant, the checksum at the end of RDB files and DUMP payloads.
 //!
-//! Polynomial 0xad93d23594c935a9, reflected in and out, start 0, no final xor. Eight tables let
-//! one step take eight bytes: a checksum is on the path of every full sync.
+//! Polynomial 0xad93d23594c935a9, reflected in and out, start 0, no final xor. Sixteen tables let
+//! one step take sixteen bytes: a checksum is on the path of every full sync.
 //! Not known here: what is summed, and what a mismatch means.
 
 const POLYNOMIAL_REFLECTED: u64 = 0x95ac_9329_ac4b_c9b5;
 
-const TABLES: [[u64; 256]; 8] = tables();
+static TABLES: [[u64; 256]; 16] = tables();
 
-const fn tables() -> [[u64; 256]; 8] {
-    let mut tables = [[0u64; 256]; 8];
+#[allow(clippy::large_stack_arrays, reason = "the compiler makes it")]
+const fn tables() -> [[u64; 256]; 16] {
+    let mut tables = [[0u64; 256]; 16];
     let mut byte = 0;
     while byte < 256 {
         let mut crc = byte as u64;
@@ -22,7 +23,7 @@ const fn tables() -> [[u64; 256]; 8] {
         byte += 1;
     }
     let mut table = 1;
-    while table < 8 {
+    while table < 16 {
         let mut byte = 0;
         while byte < 256 {
             let before = tables[table - 1][byte];
@@ -39,9 +40,9 @@ const fn tables() -> [[u64; 256]; 8] {
 /// `crc64(crc64(0, a), b)` equals the checksum of `a` followed by `b`.
 pub fn crc64(crc: u64, bytes: &[u8]) -> u64 {
     let mut crc = crc;
-    let (words, rest) = bytes.as_chunks::<8>();
+    let (words, rest) = bytes.as_chunks::<16>();
     for word in words {
-        let mixed = (crc ^ u64::from_le_bytes(*word)).to_le_bytes();
+        let mixed = (u128::from(crc) ^ u128::from_le_bytes(*word)).to_le_bytes();
         crc = 0;
         for (table, byte) in TABLES.iter().rev().zip(mixed) {
             crc ^= table[byte as usize];
@@ -66,6 +67,7 @@ mod tests {
     fn does_not_depend_on_how_the_bytes_are_cut() {
         let bytes: Vec<u8> = (0..1000u32).map(|n| (n * 7 + n / 13) as u8).collect();
         let whole = crc64(0, &bytes);
+        assert_eq!(bytes.chunks(1).fold(0, crc64), whole);
         for cut in [0, 1, 7, 8, 9, 500, 999, 1000] {
             let (left, right) = bytes.split_at(cut);
             assert_eq!(crc64(crc64(0, left), right), whole, "cut at {cut}");

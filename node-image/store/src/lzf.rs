@@ -7,7 +7,7 @@
 //!   111ooooo LLLLLLLL oooooooo    the same with a length of L+9
 //!
 //! A copy may overlap what it writes, which is how a long row of equal bytes becomes four bytes.
-//! Positions are looked up by a hash of three bytes in one table that lives as long as the
+//! Positions are looked up by a hash of four bytes in one table that lives as long as the
 //! [`Compressor`]; it never needs clearing, because entries from before carry positions below
 //! `base`. Not known here: when it is worth compressing.
 
@@ -17,6 +17,8 @@ const TABLE_BITS: u32 = 13;
 const LITERALS_MAX: usize = 32;
 const OFFSET_MAX: usize = 1 << 13;
 const COPY_MAX: usize = 264;
+/// So many bytes at most are passed over in what does not repeat.
+const STEP_MAX: usize = 16;
 /// The densest stream: three bytes make 264.
 const GROWTH_MAX: usize = COPY_MAX / 3;
 
@@ -46,19 +48,17 @@ impl Compressor {
         let mut out = Vec::with_capacity(input.len().min(length_max));
         let mut literals_from = 0;
         let mut at = 0;
-        while let Some(three) = input.get(at..).and_then(|rest| rest.first_chunk::<3>()) {
-            let Some(slot) = self.table.get_mut(hash(*three)) else { break };
-            let seen = std::mem::replace(slot, base + at as u32);
-            let copy = seen
-                .checked_sub(base)
-                .map(|from| from as usize)
-                .filter(|from| at - from <= OFFSET_MAX)
-                .map(|from| (at - from, match_length(input, from, at)))
-                .filter(|(_, length)| *length >= 3);
-            let Some((offset, length)) = copy else {
-                at += 1;
+        let four = |at: usize| input.get(at..)?.first_chunk().copied().map(u32::from_le_bytes);
+        while let Some(here) = four(at) {
+            let Some(slot) = self.table.get_mut(hash(here)) else { break };
+            let from = std::mem::replace(slot, base + at as u32).saturating_sub(base) as usize;
+            let offset = at - from;
+            if four(from) != Some(here) || !(1..=OFFSET_MAX).contains(&offset) {
+                // Where nothing has repeated for long, little will: the steps grow.
+                at += 1 + ((at - literals_from) / LITERALS_MAX).min(STEP_MAX);
                 continue;
-            };
+            }
+            let length = match_length(input, from, at);
             push_literals(&mut out, input.get(literals_from..at)?);
             push_copy(&mut out, offset, length);
             at += length;
@@ -72,14 +72,22 @@ impl Compressor {
     }
 }
 
-fn hash(three: [u8; 3]) -> usize {
-    let word = u32::from_le_bytes([three[0], three[1], three[2], 0]);
+fn hash(word: u32) -> usize {
     (word.wrapping_mul(0x9e37_79b1) >> (32 - TABLE_BITS)) as usize
 }
 
 fn match_length(input: &[u8], from: usize, at: usize) -> usize {
     let (Some(earlier), Some(here)) = (input.get(from..), input.get(at..)) else { return 0 };
-    earlier.iter().zip(here).take(COPY_MAX).take_while(|(a, b)| a == b).count()
+    let mut length = 0;
+    for (a, b) in earlier.as_chunks().0.iter().zip(here.as_chunks().0).take(COPY_MAX / 8) {
+        let differs = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
+        if differs != 0 {
+            return length + differs.trailing_zeros() as usize / 8;
+        }
+        length += 8;
+    }
+    let rest = earlier.iter().zip(here).take(COPY_MAX).skip(length);
+    length + rest.take_while(|(a, b)| a == b).count()
 }
 
 fn push_literals(out: &mut Vec<u8>, literals: &[u8]) {
@@ -128,7 +136,7 @@ pub fn decompress(input: &[u8], length: usize) -> Result<Vec<u8>, Damaged> {
             }
             let offset = ((((control & 0x1f) as usize) << 8) | next(&mut rest)?) + 1;
             let from = out.len().checked_sub(offset).ok_or(Damaged)?;
-            copy_within(&mut out, from, copy).ok_or(Damaged)?;
+            copy_within(&mut out, from, copy);
         }
         if out.len() > length {
             return Err(Damaged);
@@ -143,16 +151,13 @@ fn next(rest: &mut &[u8]) -> Result<usize, Damaged> {
     Ok(byte as usize)
 }
 
-fn copy_within(out: &mut Vec<u8>, from: usize, length: usize) -> Option<()> {
-    if from + length <= out.len() {
-        out.extend_from_within(from..from + length);
-        return Some(());
+/// What overlaps is copied in pieces that double.
+fn copy_within(out: &mut Vec<u8>, from: usize, mut length: usize) {
+    while length > 0 {
+        let piece = length.min(out.len() - from);
+        out.extend_from_within(from..from + piece);
+        length -= piece;
     }
-    for at in from..from + length {
-        let byte = *out.get(at)?;
-        out.push(byte);
-    }
-    Some(())
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ use crate::{
 };
 
 pub(crate) mod db;
+mod defrag;
 mod evict;
 mod expire;
 pub(crate) mod flush;
@@ -43,6 +44,7 @@ mod value_mut;
 mod walk;
 
 use db::Db;
+pub use defrag::Defrag;
 pub use evict::{EvictBy, Eviction, Victim};
 pub use expire::{ExpireProgress, Expired};
 use flush::Graveyard;
@@ -169,11 +171,6 @@ impl Store {
     /// What access words mean.
     pub fn tracking(&self) -> Tracking {
         self.tracking
-    }
-
-    /// True while a cut is being saved: what changes may have to be kept for it.
-    pub fn is_being_cut(&self) -> bool {
-        self.cuts.is_running()
     }
 
     /// The store's random numbers, for commands that sample.

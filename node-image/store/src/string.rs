@@ -20,7 +20,7 @@ use crate::{
 const EMBSTR_BYTES_MAX: usize = 44;
 
 /// What a buffer that may be shared costs beside its bytes.
-const SHARED_BYTES: usize = size_of::<Vec<u8>>() + 2 * size_of::<usize>();
+pub(crate) const SHARED_BYTES: usize = size_of::<Vec<u8>>() + 2 * size_of::<usize>();
 
 /// A string.
 #[derive(Clone, Debug)]

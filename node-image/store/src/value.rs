@@ -124,9 +124,21 @@ impl Value {
         }
     }
 
+    /// The one block of a small collection.
+    pub(crate) fn block(&self) -> Option<&[u8]> {
+        match self {
+            Self::String(_) | Self::Stream(_) => None,
+            Self::List(list) => list.only_block(),
+            Self::Hash(hash) => hash.block(),
+            Self::Set(set) => set.block(),
+            Self::SortedSet(set) => set.block(),
+        }
+    }
+
     /// Begins to fetch what it points to.
     pub(crate) fn prefetch(&self) {
         match self {
+            Self::String(StringValue::Raw(text)) => prefetch(std::sync::Arc::as_ptr(text).cast()),
             Self::String(_) => {}
             Self::List(list) => prefetch(std::ptr::from_ref(&**list).cast()),
             Self::Hash(hash) => prefetch(std::ptr::from_ref(&**hash).cast()),
@@ -141,14 +153,7 @@ impl Value {
         // What follows the processor guesses.
         const LINE: usize = 64;
         const LINES: usize = 4;
-        let block = match self {
-            Self::String(_) | Self::Stream(_) => None,
-            Self::List(list) => list.only_block(),
-            Self::Hash(hash) => hash.block(),
-            Self::Set(set) => set.block(),
-            Self::SortedSet(set) => set.block(),
-        };
-        let Some(block) = block else { return };
+        let Some(block) = self.block() else { return };
         block.chunks(LINE).take(LINES).for_each(|line| prefetch(line.as_ptr()));
         if let Some(last) = block.last() {
             prefetch(last);

@@ -23,6 +23,10 @@ use crate::{
 /// A value of so many bytes may lie in one node, which a clone copies.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 
+/// A string up to this size is copied, so that the new one can take its place. Handed over it would
+/// leave a hole there, and a snapshot under load a tenth more pages than before.
+const OWN_BYTES_MAX: usize = 4 << 10;
+
 /// A clone takes one part in so many for its pointers to the nodes.
 const POINTERS: usize = 64;
 
@@ -72,7 +76,10 @@ impl Side {
     }
 
     /// Keeps an entry whose value is about to go.
-    pub(super) fn keep(&mut self, label: usize, entry: Entry) {
+    pub(super) fn keep(&mut self, label: usize, mut entry: Entry) {
+        if entry.bytes() <= OWN_BYTES_MAX {
+            entry.own_its_text();
+        }
         self.bytes += entry.bytes();
         self.whole.push_back((label, entry));
     }

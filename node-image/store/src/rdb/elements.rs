@@ -9,6 +9,7 @@ use super::cursor::{Cursor, Length, Stop, damaged};
 use super::reader::Version;
 use super::stream::PartialStream;
 use super::{NODE_PACKED, NODE_PLAIN, Problem, kind, legacy, scores, unknown_type};
+use crate::entry::INLINE_BYTES_MAX;
 use crate::hash::Hash;
 use crate::intset::IntSet;
 use crate::limits::Limits;
@@ -171,7 +172,9 @@ fn text(cursor: &mut Cursor<'_>) -> Result<Begun, Stop> {
     }
     let bytes = cursor.string()?;
     let is_long = bytes.len() as u64 >= LONG_BYTES;
-    let string = if is_long { StringValue::raw(bytes) } else { StringValue::new(&bytes) };
+    // One that keeps a block of its own is not copied again, if the block fits.
+    let fits = bytes.len() > INLINE_BYTES_MAX && bytes.capacity() == bytes.len();
+    let string = if is_long || fits { StringValue::raw(bytes) } else { StringValue::new(&bytes) };
     Ok(Begun::Whole(string.into()))
 }
 

@@ -238,6 +238,7 @@ impl KeyTable {
         let target = self.buckets;
         let Some(source) = self.bucket_mut(target - low) else { return };
         let whole = std::mem::take(source);
+        whole.prefetch_all();
         let (mut kept, mut moved) = (Bucket::default(), Bucket::default());
         let mut earliest_ms = NEVER;
         let (mut grown, freed) = (0, whole.more_bytes());
@@ -308,6 +309,11 @@ impl KeyTable {
             return 0;
         }
         let index = bucket_of(cursor, self.buckets);
+        self.prefetch_bucket(self.cursor_behind(index));
+        if let Some(bucket) = self.bucket(index) {
+            bucket.prefetch_all();
+            bucket.prefetch_values();
+        }
         // Only a bucket that has been merged since begins before the cursor.
         let is_whole = (index as u32).reverse_bits() >= cursor.reverse_bits();
         for entry in self.bucket(index).into_iter().flat_map(Bucket::iter) {
@@ -370,6 +376,12 @@ impl KeyTable {
     /// An entry by its bucket and its place in it.
     pub(crate) fn entry_in(&self, bucket: usize, place: usize) -> Option<&Entry> {
         self.bucket(bucket)?.get(place)
+    }
+
+    /// The entries of a bucket, to be changed as [`KeyTable::at_mut`] allows.
+    pub(crate) fn bucket_entries_mut(&mut self, bucket: usize) -> impl Iterator<Item = &mut Entry> {
+        let bucket = self.bucket_mut(bucket).inspect(|bucket| bucket.prefetch_all());
+        bucket.into_iter().flat_map(Bucket::iter_mut)
     }
 
     /// The segment of a bucket.

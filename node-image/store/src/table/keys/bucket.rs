@@ -2,7 +2,7 @@
 //!
 //! Not known here: which bucket a key belongs to.
 
-use crate::entry::{Entry, allocated};
+use crate::entry::{Content, Entry, allocated};
 
 /// Entries in the first piece of a bucket.
 const FIRST: usize = 6;
@@ -46,6 +46,25 @@ impl Bucket {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Entry> {
         let more = self.more.as_deref().unwrap_or_default();
         self.first.iter().map_while(Option::as_ref).chain(more)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
+        let more = self.more.as_deref_mut().unwrap_or_default();
+        self.first.iter_mut().map_while(Option::as_mut).chain(more)
+    }
+
+    /// Asks for all its entries at once, for who is about to look at each.
+    pub(super) fn prefetch_all(&self) {
+        self.iter().for_each(prefetch_whole);
+    }
+
+    /// The same for what they point to.
+    pub(super) fn prefetch_values(&self) {
+        for entry in self.iter() {
+            if let Content::Value(value) = entry.content() {
+                value.prefetch();
+            }
+        }
     }
 
     pub(super) fn len(&self) -> usize {
