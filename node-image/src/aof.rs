@@ -222,7 +222,6 @@ pub fn on_turn(core: &mut Core) {
         start_rewrite(core);
     }
     hold(core);
-    snapshot::on_turn(core);
 }
 
 fn append(core: &mut Core) {

@@ -16,6 +16,7 @@ pub mod keeper;
 pub mod lock;
 pub mod log_reader;
 pub mod snapshot;
+pub mod spool;
 pub mod thread;
 
 use std::io;
@@ -171,6 +172,8 @@ pub enum FromDisk {
         /// The part, or why there is none.
         piece: Result<log_reader::Piece, String>,
     },
+    /// A spool has written or read something; it says what when it is asked.
+    Spooled,
     /// Somebody has deleted the append-only file.
     Vanished,
     /// The mark is durable as asked.
@@ -282,6 +285,7 @@ pub fn on_message(core: &mut Core, message: FromDisk) {
         FromDisk::WriteResumed => core.persistence.on_write_resumed(),
         FromDisk::SyncFailed(error) => aof::on_sync_failed(core, error),
         FromDisk::LogPiece { run, piece } => replication::from_file::on_piece(core, run, piece),
+        FromDisk::Spooled => {}
         FromDisk::Vanished => aof::on_vanished(core),
         FromDisk::Marked { has_data } => aof::mark::on_marked(core, has_data),
         FromDisk::Condemned(result) => aof::on_condemned(core, result),

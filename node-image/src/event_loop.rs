@@ -120,7 +120,7 @@ impl EventLoop {
         {
             tracing::warn!("failed to wait for events: {error}");
         }
-        let mut watch = Stopwatch::start();
+        let mut watch = Stopwatch::start(core.latency.counts_turns);
         core.now_ms = unix_ms() as i64;
         core.shared.stats.core_tick_ms.set(core.now_ms);
         core.turn_began_at = core.log.end();
@@ -148,6 +148,7 @@ impl EventLoop {
             || !core.to_flush.is_empty()
             || !core.to_close.is_empty()
             || aof::wants_turn(core)
+            || disk::snapshot::wants_turn(core)
             || replication::wants_turn(core)
             || migration::wants_turn(core)
             || eviction::wants_turn(core)
@@ -159,7 +160,7 @@ impl EventLoop {
         }
         let now_ms = unix_ms() as i64;
         let due_ms = core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.next_tick_ms);
-        let due_ms = due_ms.min(migration::look_again_ms(core));
+        let due_ms = due_ms.min(migration::look_again_ms(core)).min(core.memory.defrag.due_ms());
         let left = u64::try_from(due_ms.saturating_sub(now_ms)).unwrap_or(0);
         Duration::from_millis(left.min(wait_ms.unwrap_or(u64::MAX)).min(1000))
     }
@@ -195,6 +196,10 @@ impl EventLoop {
                 at if LISTENERS.contains(&at) => self.accept_all(core),
                 at if REPLICATION_TOKENS.contains(&at) => {
                     replication::on_ready(core, token, readable, writable);
+                    if ends {
+                        // Who asks behind the end of the link must not hear that it is up.
+                        replication::read_some(core);
+                    }
                     core.end_unit();
                 }
                 at => {
@@ -240,10 +245,12 @@ impl EventLoop {
         eviction::on_turn(core);
         cron::give_back_memory(core, watch.elapsed());
         core.store.copy_on(COPY_BYTES, core.now_ms);
+        crate::defrag::on_turn(core);
         shutdown::on_turn(core);
         migration::on_turn(core, watch);
         core.end_unit();
         aof::on_turn(core);
+        disk::snapshot::on_turn(core, watch);
         watch.passed("files");
         replication::on_turn(core);
         watch.passed("replication");
@@ -251,8 +258,14 @@ impl EventLoop {
         bus::pass_on_published(core);
         core.log.end_turn();
         core.broadcast_changes();
+        // Who hears that a connection was ended finds it so.
+        self.drop_closed(core);
         self.send_replies(core);
         core.evict_clients();
+        self.drop_closed(core);
+    }
+
+    fn drop_closed(&mut self, core: &mut Core) {
         for id in std::mem::take(&mut core.to_close) {
             self.drop_client(core, id);
         }

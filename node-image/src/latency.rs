@@ -51,6 +51,8 @@ pub struct Latency {
     pub tracks: bool,
     /// Commands are timed by the thread's own clock (HOLDFAST COMMAND-CLOCK).
     pub counts_work: bool,
+    /// The same for turns.
+    pub counts_turns: bool,
 }
 
 impl Latency {
@@ -138,22 +140,24 @@ impl Latency {
 #[derive(Debug)]
 pub struct Stopwatch {
     began: Instant,
+    work_began: Option<Duration>,
     /// Names of the parts and when each was over, by the thread's own clock, which stands still
     /// while the thread must wait for a processor; kept only for the log.
     parts: Option<Vec<(&'static str, Duration)>>,
 }
 
-fn thread_time() -> Duration {
+/// The processor time of this thread so far.
+pub(crate) fn thread_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 impl Stopwatch {
-    /// The turn begins.
-    pub fn start() -> Self {
+    /// The turn begins. `counts_work`: it is timed by the thread's own clock.
+    pub fn start(counts_work: bool) -> Self {
         let is_wanted = tracing::enabled!(tracing::Level::DEBUG);
         let parts = is_wanted.then(|| vec![("", thread_time())]);
-        Stopwatch { began: Instant::now(), parts }
+        Stopwatch { began: Instant::now(), work_began: counts_work.then(thread_time), parts }
     }
 
     /// A part of the turn is over.
@@ -171,7 +175,8 @@ impl Stopwatch {
     /// The turn is over.
     pub fn stop(mut self, stats: &Stats) {
         self.passed("replies");
-        let took = self.began.elapsed();
+        let worked = self.work_began.map(|began| thread_time().saturating_sub(began));
+        let took = worked.unwrap_or_else(|| self.began.elapsed());
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         stats.turns.add(1);
         stats.turns_us.add(micros);

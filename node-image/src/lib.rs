@@ -18,6 +18,7 @@
 
 pub mod acl;
 pub mod admin;
+mod allocator;
 pub mod aof;
 pub mod blocked;
 pub mod bus;
@@ -31,6 +32,7 @@ pub mod commands;
 pub mod config;
 pub mod control;
 pub mod core;
+pub mod defrag;
 pub mod disk;
 pub mod effect_log;
 pub mod event_loop;
@@ -52,6 +54,7 @@ pub mod observed;
 pub mod oom_score;
 pub mod open_files;
 pub mod output;
+mod pace;
 pub mod pause;
 mod processors;
 pub mod pubsub;

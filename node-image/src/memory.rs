@@ -21,6 +21,7 @@ use holdfast_store::{EvictBy, Eviction};
 use crate::clients::ClientKind;
 use crate::config::{Config, Name};
 use crate::core::Core;
+use crate::defrag::Defragmentation;
 
 /// Buffers of the event loop.
 const LOOP_BYTES: usize = 64 * 1024 + 1024 * 16;
@@ -49,6 +50,8 @@ pub struct Memory {
     /// For so long one that was large stays so (DEBUG REPLYBUFFER PEAK-RESET-TIME); `None`: for
     /// ever.
     pub reply_buffers_keep_ms: Option<i64>,
+    /// `activedefrag`.
+    pub defrag: Defragmentation,
 }
 
 impl Default for Memory {
@@ -64,6 +67,7 @@ impl Default for Memory {
             exceeded_since_ms: None,
             keeps_reply_buffers: false,
             reply_buffers_keep_ms: Some(crate::client_memory::REPLY_BUFFERS_KEEP_MS),
+            defrag: Defragmentation::default(),
         }
     }
 }
@@ -181,7 +185,7 @@ pub struct Usage {
 impl Usage {
     /// Adds up what a core holds now.
     pub fn of(core: &Core) -> Self {
-        let (mut clients, mut replicas) = (0, 0);
+        let (mut clients, mut replicas) = (0, core.replication.feed.gathered_bytes());
         for client in core.clients.iter() {
             match client.kind {
                 ClientKind::Replica => replicas += client.memory_bytes(),

@@ -51,7 +51,6 @@ pub(crate) mod jobs;
 mod keys;
 pub(crate) mod lost;
 mod mover;
-mod pace;
 pub(crate) mod peer;
 mod pieces;
 pub(crate) mod told;
@@ -316,7 +315,7 @@ pub(crate) fn look_again_ms(core: &Core) -> i64 {
 
 /// True when there is work for another turn at once.
 pub fn wants_turn(core: &Core) -> bool {
-    lost::may_go_on(core) || export::wants_turn(core)
+    lost::wants_turn(core) || export::wants_turn(core)
 }
 
 /// A turn's share of what is to be done; its effects belong to this turn.

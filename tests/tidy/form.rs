@@ -9,7 +9,8 @@ const BANNED_IN_NAMES: [&str; 5] = ["Manager", "Handler", "Util", "Helper", "Imp
 const BANNED_MODULES: [&str; 8] =
     ["manager", "handler", "handlers", "util", "utils", "helper", "helpers", "common"];
 /// The only places that may hold `unsafe`, see docs/architecture.md.
-const UNSAFE_ALLOWED: [&str; 2] = ["node-image/store/src/table/", "node-image/store/src/entry.rs"];
+const UNSAFE_ALLOWED: [&str; 3] =
+    ["node-image/src/allocator.rs", "node-image/store/src/table/", "node-image/store/src/entry.rs"];
 
 fn report(rule: &str, found: &[String]) {
     assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));

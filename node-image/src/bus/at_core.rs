@@ -201,7 +201,7 @@ mod tests {
             // Else deleting keys would only get a share of the turn.
             core.to_flush.clear();
             let before = core.log.end();
-            migration::on_turn(core, &Stopwatch::start());
+            migration::on_turn(core, &Stopwatch::start(false));
             let deleted = core.log.end() - before;
             replication::on_turn(core);
             (deleted > 0, core.log.end() - before > deleted)

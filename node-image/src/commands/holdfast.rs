@@ -71,11 +71,14 @@ const SUBCOMMANDS: &[Command] = &[
 
 /// `HOLDFAST COMMAND-CLOCK WALL|WORK`: with WORK, LATENCY HISTOGRAM, the slow log and INFO speak of
 /// processor time, which stands still while the thread waits for a processor. Reading it takes a
-/// call of the kernel for each command, so that it is for measurements.
+/// call of the kernel for each command, so that it is for measurements. TURNS does the same for
+/// the turns of the event loop instead.
 fn command_clock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    ctx.core.latency.counts_work = match args.get(2).copied().unwrap_or_default() {
-        word if word.eq_ignore_ascii_case(b"work") => true,
-        word if word.eq_ignore_ascii_case(b"wall") => false,
+    let latency = &mut ctx.core.latency;
+    (latency.counts_work, latency.counts_turns) = match args.get(2).copied().unwrap_or_default() {
+        word if word.eq_ignore_ascii_case(b"work") => (true, false),
+        word if word.eq_ignore_ascii_case(b"turns") => (false, true),
+        word if word.eq_ignore_ascii_case(b"wall") => (false, false),
         _ => return Err(CommandError::SYNTAX),
     };
     ctx.reply.ok();

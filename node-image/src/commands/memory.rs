@@ -178,7 +178,7 @@ fn advice(figures: &Figures) -> String {
     if Figures::ratio(figures.resident, total) > ODD_RATIO {
         words.push(format!(
             "The process holds {} bytes, much more than the {total} that are counted: memory is \
-             fragmented, or was used by something that has ended.",
+             fragmented, which `activedefrag yes` mends, or was used by something that has ended.",
             figures.resident
         ));
     }
@@ -192,14 +192,14 @@ fn advice(figures: &Figures) -> String {
 }
 
 /// `MEMORY PURGE`: what was removed is freed at once instead of in steps, and buffers of clients
-/// and of the log give back the room that holds nothing. The allocator returns pages to the kernel
-/// by itself, soon after they are free.
+/// and of the log give back the room that holds nothing. Free pages go back to the kernel.
 fn purge(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     const PIECES: usize = 10_000;
     while ctx.core.store.reclaim(PIECES) {}
     ctx.core.give_back_buffers();
     ctx.core.scripts.collect_garbage();
     ctx.core.functions.collect_garbage();
+    crate::allocator::give_back();
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -274,9 +274,7 @@ pub(super) fn replica_of(words: &[&str], _: &str) -> Result<String, String> {
         [no, one] if no.eq_ignore_ascii_case("no") && one.eq_ignore_ascii_case("one") => {
             Ok(String::new())
         }
-        [host, port] if port.parse::<u16>().is_ok_and(|port| port > 0) => {
-            Ok(format!("{host} {port}"))
-        }
+        [host, port] if port.parse::<u16>().is_ok() => Ok(format!("{host} {port}")),
         [_, _] => Err("Invalid master port".into()),
         _ => Err("wrong number of arguments".into()),
     }
@@ -413,18 +411,6 @@ pub(super) fn unset_ciphers(words: &[&str], _: &str) -> Result<String, String> {
         "cannot be chosen: AES-GCM and ChaCha20-Poly1305 with forward secrecy are the only suites; \
          remove the directive",
     )
-}
-
-/// `activedefrag`: the allocator cannot be asked which values lie badly.
-pub(super) fn no_defragmentation(words: &[&str], _: &str) -> Result<String, String> {
-    match words {
-        [word] if word.eq_ignore_ascii_case("no") => Ok("no".to_owned()),
-        [word] if word.eq_ignore_ascii_case("yes") => {
-            Err("Active defragmentation cannot be enabled: the allocator does not move values"
-                .into())
-        }
-        _ => Err("argument must be 'yes' or 'no'".into()),
-    }
 }
 
 /// `socket-mark-id`: a mark that is not set would let packets pass where none may.

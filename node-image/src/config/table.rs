@@ -285,21 +285,21 @@ directives! {
         "A flush without SYNC or ASYNC frees nothing itself; with `no` it begins to.";
     ReplicaLazyFlush "replica-lazy-flush" "slave-lazy-flush" K::YesNo, "no", Live,
         "Accepted: large values are always freed in steps.";
-    Activedefrag "activedefrag" "" K::Checked(kinds::no_defragmentation), "no", Live,
-        "Must be `no`: the allocator does not move values.";
+    Activedefrag "activedefrag" "" K::YesNo, "no", Live,
+        "Move keys out of thinly used pages, so that the kernel gets them back.";
     ActiveDefragIgnoreBytes "active-defrag-ignore-bytes" "" K::Bytes { min: 1, max: I64 }, "100mb", Live,
-        "Accepted: see activedefrag.";
+        "Less unused memory than this is left alone.";
     ActiveDefragThresholdLower "active-defrag-threshold-lower" "" K::Number { min: 0, max: 1000 }, "10", Live,
-        "Accepted: see activedefrag.";
+        "Unused memory, in percent of the used, from which keys are moved.";
     ActiveDefragThresholdUpper "active-defrag-threshold-upper" "" K::Number { min: 0, max: 1000 }, "100", Live,
-        "Accepted: see activedefrag.";
+        "The same from which that takes the most time.";
     ActiveDefragCycleMin "active-defrag-cycle-min" "" K::Number { min: 1, max: 99 }, "1", Live,
-        "Accepted: see activedefrag.";
+        "Percent of the time that it takes at the lower threshold.";
     ActiveDefragCycleMax "active-defrag-cycle-max" "" K::Number { min: 1, max: 99 }, "25", Live,
-        "Accepted: see activedefrag.";
+        "The same at the upper threshold.";
     ActiveDefragMaxScanFields "active-defrag-max-scan-fields" ""
         K::Number { min: 1, max: I64 }, "1000", Live,
-        "Accepted: see activedefrag.";
+        "Accepted: large collections are not moved.";
     JemallocBgThread "jemalloc-bg-thread" "" K::YesNo, "yes", Live,
         "Accepted: the allocator is another one.";
     // Encodings.

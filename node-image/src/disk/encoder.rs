@@ -19,11 +19,16 @@ use holdfast_store::{Usage, Value};
 use super::FromDisk;
 use super::form::{Output, Plain};
 use crate::config::Name;
+use crate::latency::thread_time;
 use crate::messages::{Outbox, ToCore};
 use crate::shared::Shared;
 
 /// A file is synced each time it has grown by this much, so that the last sync is short.
-const SYNC_EVERY_BYTES: usize = 32 << 20;
+const SYNC_EVERY_BYTES: usize = 8 << 20;
+
+/// Where time is scarce (`pace.rs`) the thread rests so many times as long as it has worked.
+const REST_TIMES: u32 = 3;
+const REST_MAX: Duration = Duration::from_millis(5);
 
 /// An entry on its way.
 #[derive(Debug)]
@@ -101,7 +106,7 @@ pub enum Target {
 }
 
 enum Order {
-    Batch(Vec<Entry>),
+    Batch { entries: Vec<Entry>, rests: bool },
     Finish,
 }
 
@@ -135,10 +140,11 @@ impl Encoder {
         Ok(Encoder { orders, leave })
     }
 
-    /// Hands over entries; answered by [`FromDisk::SnapshotPiece`].
-    pub fn batch(&self, entries: Vec<Entry>) {
+    /// Hands over entries; answered by [`FromDisk::SnapshotPiece`]. `rests`: the thread leaves
+    /// the processor to others for a while behind them.
+    pub fn batch(&self, entries: Vec<Entry>, rests: bool) {
         // An encoder that has ended has sent its error.
-        let _ = self.orders.send(Order::Batch(entries));
+        let _ = self.orders.send(Order::Batch { entries, rests });
     }
 
     /// Says that there are no more; answered by [`FromDisk::SnapshotEnded`].
@@ -246,7 +252,8 @@ fn encode(
         // Half a snapshot goes with the end of the thread.
         let Ok(order) = orders.recv() else { return Ok(None) };
         let is_last = matches!(order, Order::Finish);
-        if let Order::Batch(entries) = order {
+        let began = matches!(order, Order::Batch { rests: true, .. }).then(thread_time);
+        if let Order::Batch { entries, .. } = order {
             for entry in entries {
                 if db != Some(entry.db) {
                     let sizes = head.sizes.get(entry.db as usize).copied().unwrap_or_default();
@@ -268,6 +275,9 @@ fn encode(
         sink.tell(bytes, false);
         if is_last {
             return Ok(Some(sink.total_bytes));
+        }
+        if let Some(began) = began {
+            std::thread::sleep((thread_time().saturating_sub(began) * REST_TIMES).min(REST_MAX));
         }
     }
 }

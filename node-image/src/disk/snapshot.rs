@@ -1,8 +1,8 @@
 //! Snapshots on the core's side: a cut, walked in slices, handed to an encoder.
 //!
-//! Each turn gives a snapshot a few slices, at most [`TURN_BUDGET`] of time altogether, and only
-//! while its encoder has room: an encoder answers each batch, and a stream whose receivers are
-//! slow answers late. The encoder's answer is what wakes the core for the next slice.
+//! Snapshots get a share of a busy core's time (`pace.rs`) and all of an idle one's, and only while
+//! their encoders have room: an encoder answers each batch, and a stream whose receivers are slow
+//! answers late. The encoder's answer is what wakes the core for the next slice.
 //! Not known here: the format, and what becomes of the bytes.
 
 use std::fmt::Write as _;
@@ -18,19 +18,20 @@ use super::form::Plain;
 use crate::aof::save::Save;
 use crate::config::Name;
 use crate::core::Core;
-use crate::latency::Event;
+use crate::latency::{Event, Stopwatch};
 use crate::replication;
 
 /// Batches of a snapshot between core and encoder.
-const BATCHES_MAX: usize = 4;
+const BATCHES_MAX: usize = 8;
 /// Steps of the walk in a batch.
 const STEPS: usize = 512;
 /// Steps between two looks at the size of the batch.
 const STEPS_PER_LOOK: usize = 16;
 /// A batch that has so many bytes gets no more: what is on the way is kept alive by it.
 const BATCH_BYTES: usize = 256 << 10;
-/// Time for all snapshots in a turn.
-const TURN_BUDGET: Duration = Duration::from_millis(2);
+/// Time for all snapshots in a turn in which nobody waits, and when writers would soon have to.
+const IDLE_BUDGET: Duration = Duration::from_micros(200);
+const URGENT_BUDGET: Duration = Duration::from_millis(1);
 /// Old values that writes have put aside; above it, writes to keys that are not saved yet wait
 /// (`waiting.rs`). A single command may go beyond it by what it changes.
 const SIDE_BYTES_MAX: usize = 64 << 20;
@@ -83,6 +84,11 @@ struct Running {
 pub struct Snapshots {
     running: Vec<Running>,
     begun: u64,
+    share: crate::pace::Pace,
+    /// The last turn had no time for all that could be done.
+    has_more: bool,
+    /// One has had no slice yet.
+    has_new: bool,
     /// The most that old values have taken since one of them began.
     side_bytes_peak: usize,
     /// The same when the last file was complete: the snapshot's, the append-only file's.
@@ -197,6 +203,7 @@ pub fn begin(
     if snapshots.running.is_empty() {
         snapshots.side_bytes_peak = 0;
     }
+    (snapshots.has_new, snapshots.has_more) = (true, true);
     snapshots.running.push(Running {
         run,
         cut,
@@ -235,23 +242,36 @@ pub fn cancel_where(core: &mut Core, is: impl Fn(&Purpose) -> bool) {
 }
 
 /// Gives the snapshots their slices of this turn.
-pub fn on_turn(core: &mut Core) {
+pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     if core.persistence.snapshots.running.is_empty() {
         return;
     }
     let began = Instant::now();
     let (side_bytes, snapshots) = (core.store.side_buffer_bytes(), &mut core.persistence.snapshots);
     snapshots.side_bytes_peak = snapshots.side_bytes_peak.max(side_bytes);
-    loop {
-        let mut moved = false;
+    let mut share = std::mem::take(&mut snapshots.share);
+    let usual = share.slice(core, watch.elapsed(), IDLE_BUDGET);
+    let is_urgent = side_bytes > SIDE_BYTES_MAX / 2;
+    let rests = share.is_scarce() && !is_urgent;
+    // Little data is done with at once, however busy the core is.
+    let is_new = std::mem::take(&mut core.persistence.snapshots.has_new);
+    let budget = if is_urgent || is_new { URGENT_BUDGET } else { usual };
+    let (mut moved, mut spent) = (true, Duration::ZERO);
+    while moved && spent < budget {
+        moved = false;
         for place in 0..core.persistence.snapshots.running.len() {
-            moved |= slice(core, place);
+            moved |= slice(core, place, rests);
         }
-        if !moved || began.elapsed() >= TURN_BUDGET {
-            core.latency.note(Event::SnapshotSlice, core.now_ms, began.elapsed());
-            return;
-        }
+        spent = began.elapsed();
     }
+    let snapshots = &mut core.persistence.snapshots;
+    (snapshots.share, snapshots.has_more) = (share, moved && !rests);
+    core.latency.note(Event::SnapshotSlice, core.now_ms, spent);
+}
+
+/// True when there is work for another turn at once.
+pub fn wants_turn(core: &Core) -> bool {
+    core.persistence.snapshots.has_more && !core.persistence.snapshots.running.is_empty()
 }
 
 /// True while so many old values wait that no more may join them.
@@ -260,7 +280,7 @@ pub fn is_crowded(core: &Core) -> bool {
 }
 
 /// One slice of one snapshot; false when it must wait.
-fn slice(core: &mut Core, place: usize) -> bool {
+fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
     let Some(running) = core.persistence.snapshots.running.get(place) else { return false };
     if matches!(running.purpose, Purpose::Sync) && replication::is_congested(core, running.run) {
         return false;
@@ -290,7 +310,7 @@ fn slice(core: &mut Core, place: usize) -> bool {
     let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
     if !entries.is_empty() {
         running.keys.0 += entries.len() as u64;
-        running.encoder.batch(entries);
+        running.encoder.batch(entries, rests);
         running.on_the_way += 1;
     }
     if progress == CutProgress::Done {

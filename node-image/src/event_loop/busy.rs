@@ -46,6 +46,10 @@ pub(crate) fn look(core: &mut Core, running: ClientId) {
     for id in ids {
         socket::read_beside_script(core, id, &mut scratch);
     }
+    // Replicas that have gone are not counted until the script ends.
+    for id in core.to_close.clone() {
+        crate::replication::feed::on_client_closed(core, id);
+    }
     let mut answered = take(&mut core.to_flush);
     if leave::is_writing_turn(core) {
         core.to_flush = early;

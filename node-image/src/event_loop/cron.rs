@@ -48,6 +48,7 @@ impl EventLoop {
             tidy_some(core, &mut self.next_tidied);
         }
         eviction::cron(core);
+        crate::defrag::cron(core);
         crate::acl::mounted::cron(core);
         crate::follow::cron(core);
         aof::cron(core);

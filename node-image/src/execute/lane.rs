@@ -122,6 +122,7 @@ impl Lane {
         let is_free = command.arity_fits(args.len())
             && self.is_open(core, id)
             && (command.has_one_key() || !core.migrations.exports.is_any())
+            && !disk::snapshot::is_crowded(core)
             && has_memory(core, command, reply)
             && !waiting::must_copy(core, self.db, command, args);
         let slot = if is_free { self.slot_of(core, command, args) } else { Err(NotUsual) };
@@ -250,8 +251,6 @@ fn is_quiet(core: &Core, client: &Client) -> bool {
         && core.migrations.locks.is_empty()
         && !aof::holds_writers(core)
         && core.migrations.exports.lets_pass(core.now_ms)
-        && core.store.running_cuts() == core.migrations.exports.cuts()
-        && !disk::snapshot::is_crowded(core)
         && !core.tracking.is_too_large()
         && (!core.is_cluster() || (core.routing.ok && !core.routing.lame))
         && checks::is_admitted(core, client)
@@ -264,7 +263,6 @@ fn is_quiet(core: &Core, client: &Client) -> bool {
 fn is_log_read(core: &Core) -> bool {
     core.persistence.reads_log()
         || core.replication.keeps_backlog(core.now_ms, &core.config)
-        || core.store.is_being_cut()
         || core.migrations.exports.is_any()
 }
 

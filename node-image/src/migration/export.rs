@@ -26,7 +26,6 @@ use holdfast_store::{CutEntry, CutFilter, CutId, CutProgress, Limits};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::flow::Flow;
-use super::pace::Pace;
 use crate::clients::ClientId;
 use crate::commands::Command;
 use crate::config::Name;
@@ -34,6 +33,7 @@ use crate::core::Core;
 use crate::disk::encoder::Entry;
 use crate::effect_log::{EffectLog, EntryKind, Mark};
 use crate::keys;
+use crate::pace::Pace;
 use crate::waiting::runs_a_script;
 
 /// Above so many bytes of keys on their way the cut rests.
@@ -303,7 +303,8 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
 /// True when the walk of some cut can go on at once.
 pub(super) fn wants_turn(core: &Core) -> bool {
     let exports = core.migrations.exports.running.values();
-    exports.filter(|export| export.cut.is_some()).any(|export| may_walk(core, export))
+    !core.migrations.exports.pace.is_scarce()
+        && exports.filter(|export| export.cut.is_some()).any(|export| may_walk(core, export))
 }
 
 /// Whether there is room for more keys, and the limit on their bytes a second allows them.

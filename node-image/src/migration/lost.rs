@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::SlotMap;
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
-use super::pace::Pace;
 use crate::core::Core;
+use crate::pace::Pace;
 
 /// Time for deleting in a turn in which nobody waits for a reply.
 const IDLE_BUDGET: Duration = Duration::from_millis(2);
@@ -74,6 +74,11 @@ pub(super) fn any_of(core: &Core, slots: &SlotSet) -> bool {
 /// may be about to go on from its end.
 pub(super) fn may_go_on(core: &Core) -> bool {
     !core.migrations.lost.is_empty() && !core.pauses.writes_paused(core.now_ms)
+}
+
+/// True when a turn is to be made for it.
+pub(super) fn wants_turn(core: &Core) -> bool {
+    may_go_on(core) && !core.migrations.lost.pace.is_scarce()
 }
 
 /// This node follows another from now on, which says what is to be deleted.

@@ -35,6 +35,10 @@ use crate::clock::unix_ms;
 const FEED_BYTES: usize = 32 * 1024;
 const AHEAD: usize = 4;
 
+/// While keys are still to come nobody waits for changes, and they gather for so long: each FEED
+/// wakes the target and its replicas.
+const GATHER_FOR: Duration = Duration::from_millis(2);
+
 /// With so little on its way the slots may be closed: the rest takes a moment.
 const NEARLY_DONE_BYTES: usize = 64 * 1024;
 
@@ -276,6 +280,9 @@ impl<'a> Transfer<'a> {
                 Some(piece) => self.pass_on(piece)?,
                 None if self.line.hurries => {}
                 None if self.line.is_flushed() && !self.line.is_idle() => self.line.hear()?,
+                None if !self.is_walked && self.line.spoke.elapsed() < GATHER_FOR => {
+                    std::thread::sleep(GATHER_FOR);
+                }
                 None => self.line.flush()?,
             }
             if self.line.spoke.elapsed() >= SPEAK_EVERY {

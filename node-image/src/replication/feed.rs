@@ -39,7 +39,7 @@ pub enum Stage {
     Snapshot(u64),
     /// It has the snapshot of this run and loads it.
     Loading(u64),
-    /// It has loaded it, and gets what was written meanwhile when the turn ends.
+    /// It has loaded it, and gets what was written meanwhile.
     Loaded(u64),
     /// It gets the stream.
     Online,

@@ -1,13 +1,14 @@
 //! Full syncs: replicas that wait, the snapshot they share, and what is written meanwhile.
 //!
 //! ```text
-//!   Waiting ──cut──> Snapshot ──complete──> Loading ──ACK──> Loaded ──end of turn──> Online
+//!   Waiting ──cut──> Snapshot ──complete──> Loading ──ACK──> Loaded ──all that gathered──> Online
 //! ```
 //!
 //! Replicas that wait when a cut is taken share one snapshot (a [`Group`]). What is written after
 //! the cut gathers with the group until its replicas have loaded the snapshot; the first ACK says
 //! so. The stream must not follow the snapshot at once, since a stock replica looks for the end
-//! mark at the end of what it has read. A group is bounded by the replicas' output limit.
+//! mark at the end of what it has read. What gathers lies in a spool, mostly on disk: its part in
+//! memory is bounded by the replicas' output limit, and all of it by the size of the data.
 //! Not known here: sockets (output queues do that), the snapshot's format.
 
 use std::io;
@@ -19,13 +20,18 @@ use crate::clients::ClientId;
 use crate::config::Name;
 use crate::core::Core;
 use crate::disk::encoder::Target;
+use crate::disk::path_in_dir;
 use crate::disk::snapshot::{self, Parts, Purpose};
+use crate::disk::spool::{Next, Spool};
 
 /// The walk of a snapshot rests while a replica has this much of it unread.
-const CONGESTED_BYTES: usize = 4 << 20;
+const CONGESTED_BYTES: usize = 2 << 20;
 
 /// A replica that reads less than this within `repl-timeout` may not make writers wait.
 const SUBSTANTIAL_BYTES: u64 = 1 << 20;
+
+/// When so many times the data was written during a sync, its replicas will never catch up.
+const HOPELESS_TIMES: usize = 4;
 
 /// Bytes are gathered in pieces of about this size.
 const PIECE_BYTES: usize = 1 << 20;
@@ -72,7 +78,7 @@ pub(super) struct Group {
     run: u64,
     offset: u64,
     /// What was written since the cut.
-    since: Gathered,
+    since: Spool,
     /// Offset up to which `since` reaches.
     until: u64,
     mark: Option<[u8; 40]>,
@@ -80,6 +86,13 @@ pub(super) struct Group {
     begun: bool,
     /// For replicas that need to know the length first.
     whole: Gathered,
+}
+
+impl Feed {
+    /// Memory that full syncs hold for their replicas.
+    pub fn gathered_bytes(&self) -> usize {
+        self.groups.iter().map(|group| group.since.memory_bytes() + group.whole.bytes).sum()
+    }
 }
 
 fn members(feed: &Feed, run: u64, stage: impl Fn(u64) -> Stage) -> Vec<ClientId> {
@@ -106,6 +119,7 @@ pub(super) fn forget_groups(core: &mut Core) {
 pub(super) fn gather(core: &mut Core) {
     let (hard, _, _) = core.config.output_limit("slave");
     let end = core.log.end();
+    let bytes_max = hard.max(core.store.used_bytes().saturating_mul(HOPELESS_TIMES)) as u64;
     let mut overgrown = Vec::new();
     for group in &mut core.replication.feed.groups {
         let range = group.until..end;
@@ -113,7 +127,7 @@ pub(super) fn gather(core: &mut Core) {
             core.log.copy(range, bytes);
         });
         group.until = end;
-        if hard > 0 && group.since.bytes > hard {
+        if hard > 0 && (group.since.memory_bytes() > hard || group.since.bytes() > bytes_max) {
             overgrown.push(group.run);
         }
     }
@@ -135,17 +149,36 @@ pub(super) fn catch_up(core: &mut Core) {
         return;
     }
     for (client, run) in ready {
-        let feed = &mut core.replication.feed;
-        let Some(group) = feed.groups.iter_mut().find(|group| group.run == run) else { continue };
-        let (pieces, until) = (group.since.share(), group.until);
-        if let Some(replica) = feed.get_mut(client) {
-            replica.stage = Stage::Online;
-            replica.given = until;
+        if let Err(error) = give_gathered(core, client, run) {
+            tracing::warn!("failed to read what replica {} lacks: {error}", name(core, client));
+            core.close(client);
         }
-        pieces.into_iter().for_each(|piece| push_shared(core, client, piece));
-        tracing::info!("Synchronization with replica {} succeeded", name(core, client));
     }
     forget_groups(core);
+}
+
+/// As much as the replica has room for; with the last of it, it is online.
+fn give_gathered(core: &mut Core, client: ClientId, run: u64) -> io::Result<()> {
+    while core.clients.get(client).is_some_and(|client| client.output.len() <= CONGESTED_BYTES) {
+        let Feed { groups, replicas, .. } = &mut core.replication.feed;
+        let group = groups.iter_mut().find(|group| group.run == run);
+        let replica = replicas.iter_mut().find(|replica| replica.client == client);
+        let Some((group, replica)) = group.zip(replica) else { break };
+        match group.since.behind(replica.given - group.offset)? {
+            Next::Soon => break,
+            Next::Part(part) => {
+                replica.given += part.len() as u64;
+                push_shared(core, client, part);
+            }
+            Next::Rest(rest) => {
+                (replica.stage, replica.given) = (Stage::Online, group.until);
+                push(core, client, rest);
+                tracing::info!("Synchronization with replica {} succeeded", name(core, client));
+                break;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn close_members(core: &mut Core, run: u64) {
@@ -223,7 +256,7 @@ fn begin_group(
     core.replication.feed.groups.push(Group {
         run,
         offset,
-        since: Gathered::default(),
+        since: Spool::new(path_in_dir(&core.config, ""), core.to_core.clone()),
         until: offset,
         mark,
         begun: false,
@@ -337,6 +370,7 @@ pub fn on_snapshot_ended(core: &mut Core, run: u64, result: Result<u64, String>)
         let now_ms = core.now_ms;
         let Some(replica) = core.replication.feed.get_mut(client) else { continue };
         replica.stage = Stage::Loading(run);
+        replica.given = offset;
         replica.acked = offset;
         replica.acked_ms = now_ms;
         if replica.is_silent && !replica.snapshot_only {

@@ -121,3 +121,48 @@ fn a_replica_whose_disk_takes_nothing_stops_reading_and_goes_on_when_it_may() {
     until("all is applied", || (replica.info("slave_repl_offset") == offset).then_some(()));
     assert_eq!(replica.ask("DBSIZE"), KEYS.to_string());
 }
+
+/// The story: at full write rate more was written during a sync than the replicas' output limit
+/// allows, so that no sync ever ended.
+#[test]
+fn what_is_written_during_a_sync_waits_on_disk_and_those_who_share_it_do_not_wait_for_each_other() {
+    let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let primary = Server::ours(root.path(), &["--client-output-buffer-limit", "slave 100mb 0 0"]);
+    assert_eq!(primary.ask("SET first 1"), "OK");
+    let slow = "CONFIG SET repl-diskless-sync-delay 100 repl-diskless-sync-max-replicas 3 \
+                rdb-key-save-delay 100000000";
+    assert_eq!(primary.ask(slow), "OK");
+    let [quick, stopped, mut gone] = [(); 3].map(|()| Server::ours(root.path(), &[]));
+    for replica in [&quick, &stopped, &gone] {
+        assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
+    }
+    until("the sync runs", || (number(&primary, "rdb_bgsave_in_progress") == 1).then_some(()));
+    write_all(&primary, "x").join().unwrap();
+    until("it is on disk", || (number(&primary, "mem_clients_slaves") < 20 << 20).then_some(()));
+    gone.kill();
+    stopped.signal("STOP");
+    assert_eq!(primary.ask("CONFIG SET rdb-key-save-delay 0"), "OK");
+    let offset = number(&primary, "master_repl_offset");
+    for replica in [&quick, &stopped] {
+        replica.signal("CONT");
+        until("it has all", || (number(replica, "slave_repl_offset") >= offset).then_some(()));
+        assert_eq!(replica.ask("DBSIZE"), (KEYS + 1).to_string());
+    }
+    assert_eq!(number(&primary, "sync_full"), 3);
+}
+
+#[test]
+fn memory_that_deleted_keys_leave_between_others_goes_back_to_the_kernel() {
+    let root = tempfile::tempdir().unwrap();
+    let server = Server::ours(root.path(), &["--enable-debug-command", "yes"]);
+    assert_eq!(server.ask("DEBUG POPULATE 60000 key 2000"), "OK");
+    let most =
+        (0..60_000).filter(|n| n % 4 != 0).flat_map(|n| encode(&["DEL", &format!("key:{n}")]));
+    server.connect().pipeline(&most.collect::<Vec<u8>>(), 45_000);
+    let (before, value) = (number(&server, "used_memory_rss"), server.ask("GET key:400"));
+    assert_eq!(server.ask("CONFIG SET active-defrag-ignore-bytes 1mb activedefrag yes"), "OK");
+    until("it is back", || {
+        (number(&server, "used_memory_rss") + (60 << 20) < before).then_some(())
+    });
+    assert_eq!((server.ask("DBSIZE"), server.ask("GET key:400")), ("15000".to_owned(), value));
+}

@@ -47,6 +47,7 @@ pub(super) fn write(core: &mut Core, out: &mut String) {
     number("total_system_memory", system as usize);
     scripts(core, out);
     limits(core, &usage, resident as usize, out);
+    core.memory.defrag.append_info(out);
 }
 
 fn scripts(core: &Core, out: &mut String) {

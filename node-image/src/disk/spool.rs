@@ -1,0 +1,247 @@
+//! Bytes that wait for a reader: the newest in memory, older ones in a file without a name.
+//!
+//! ```text
+//!   0 ─── in the file ─── | ── pieces in memory, the oldest on its way out ── | last | ─ len()
+//! ```
+//!
+//! What is written during a full sync can be more than all the data. A thread writes and reads the
+//! file, so the core never waits for it; a piece leaves memory only once it is written. Where the
+//! disk takes no more, all that follows stays in memory, and the owner decides how much is too
+//! much. The file has no name, so that nothing is left of it whatever ends the process.
+//! Not known here: what the bytes are, who reads them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use super::FromDisk;
+use crate::messages::{Outbox, ToCore};
+
+/// Bytes gather in pieces of about this size.
+const PIECE_BYTES: usize = 256 << 10;
+/// With more than this in memory the oldest pieces go to the file.
+const MEMORY_BYTES: usize = 16 << 20;
+/// Bytes that are read at once.
+const READ_BYTES: u64 = 1 << 20;
+
+enum Order {
+    Write(u64, Arc<Vec<u8>>),
+    Read(u64, usize),
+}
+
+enum Done {
+    Written(io::Result<()>),
+    Read(u64, io::Result<Vec<u8>>),
+}
+
+/// What there is behind some place.
+#[derive(Debug)]
+pub enum Next {
+    /// All the rest.
+    Rest(Vec<u8>),
+    /// Some of it; the core is woken to ask for what follows.
+    Part(Arc<Vec<u8>>),
+    /// It is being read; the core is woken when it is here.
+    Soon,
+}
+
+/// See the head of this file.
+pub struct Spool {
+    directory: PathBuf,
+    core: Outbox<ToCore>,
+    thread: Option<(Sender<Order>, Receiver<Done>)>,
+    /// The file takes no more.
+    is_full: bool,
+    bytes: u64,
+    /// Bytes in the file; the first piece begins there.
+    written: u64,
+    /// Pieces that the thread was given, and the place behind them.
+    leaving: (usize, u64),
+    pieces: VecDeque<Arc<Vec<u8>>>,
+    last: Vec<u8>,
+    /// What was asked for, by its place; none while it is being read.
+    read: BTreeMap<u64, Option<io::Result<Vec<u8>>>>,
+}
+
+impl std::fmt::Debug for Spool {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "Spool({} bytes, {} written)", self.bytes, self.written)
+    }
+}
+
+impl Spool {
+    /// An empty one, whose file would lie in this directory.
+    pub fn new(directory: PathBuf, core: Outbox<ToCore>) -> Self {
+        let (pieces, last, read) = Default::default();
+        let (thread, is_full, leaving) = (None, false, (0, 0));
+        Self { directory, core, thread, is_full, bytes: 0, written: 0, leaving, pieces, last, read }
+    }
+
+    /// All bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Those in memory.
+    pub fn memory_bytes(&self) -> usize {
+        (self.bytes - self.written) as usize
+    }
+
+    /// Lets `write` add bytes at the end.
+    pub fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        let before = self.last.len();
+        write(&mut self.last);
+        self.bytes += (self.last.len() - before) as u64;
+        if self.last.len() >= PIECE_BYTES {
+            let next = Vec::with_capacity(PIECE_BYTES + PIECE_BYTES / 4);
+            self.pieces.push_back(Arc::new(std::mem::replace(&mut self.last, next)));
+        }
+        self.hear();
+        while !self.is_full
+            && self.bytes - self.leaving.1 > MEMORY_BYTES as u64
+            && let Some(piece) = self.pieces.get(self.leaving.0).cloned()
+        {
+            let (count, at) = self.leaving;
+            self.leaving = (count + 1, at + piece.len() as u64);
+            if let Err(error) = self.order(Order::Write(at, piece)) {
+                self.give_up_file(&error);
+            }
+        }
+    }
+
+    /// What follows the first `at` bytes, which are those of earlier answers.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn behind(&mut self, at: u64) -> io::Result<Next> {
+        self.hear();
+        if at >= self.written {
+            let mut end = self.written;
+            let piece = self.pieces.iter().find(|piece| {
+                end += piece.len() as u64;
+                end > at
+            });
+            return Ok(piece
+                .map_or_else(|| Next::Rest(self.last.clone()), |one| self.part(Arc::clone(one))));
+        }
+        match self.read.remove(&at) {
+            Some(Some(part)) => return part.map(|part| self.part(Arc::new(part))),
+            Some(None) => {}
+            None => self.order(Order::Read(at, READ_BYTES.min(self.written - at) as usize))?,
+        }
+        self.read.insert(at, None);
+        Ok(Next::Soon)
+    }
+
+    fn part(&self, bytes: Arc<Vec<u8>>) -> Next {
+        self.core.send(ToCore::Disk(FromDisk::Spooled));
+        Next::Part(bytes)
+    }
+
+    fn hear(&mut self) {
+        while let Some(done) = self.thread.as_ref().and_then(|(_, done)| done.try_recv().ok()) {
+            match done {
+                Done::Read(at, part) => _ = self.read.insert(at, Some(part)),
+                // What was written behind a gap is of no use.
+                Done::Written(_) if self.is_full => {}
+                Done::Written(Err(error)) => self.give_up_file(&error),
+                Done::Written(Ok(())) => {
+                    self.written += self.pieces.pop_front().map_or(0, |piece| piece.len() as u64);
+                    self.leaving.0 -= 1;
+                }
+            }
+        }
+    }
+
+    fn give_up_file(&mut self, error: &io::Error) {
+        self.is_full = true;
+        let place = self.directory.display();
+        tracing::warn!("What a replica still lacks stays in memory, not in {place}: {error}.");
+    }
+
+    fn order(&mut self, order: Order) -> io::Result<()> {
+        let (orders, _) = match &self.thread {
+            Some(thread) => thread,
+            None => {
+                let ((orders, inbox), (answers, done)) = (channel(), channel());
+                let (directory, core) = (self.directory.clone(), self.core.clone());
+                let thread = std::thread::Builder::new().name("spool".to_owned());
+                thread.spawn(move || serve(&directory, &inbox, &answers, &core))?;
+                self.thread.insert((orders, done))
+            }
+        };
+        orders.send(order).map_err(|_| io::Error::other("there is no file"))
+    }
+}
+
+fn serve(directory: &Path, orders: &Receiver<Order>, done: &Sender<Done>, core: &Outbox<ToCore>) {
+    let file = match tempfile::tempfile_in(directory) {
+        Ok(file) => file,
+        Err(error) => return drop(done.send(Done::Written(Err(error)))),
+    };
+    for order in orders {
+        let answer = match order {
+            Order::Write(at, piece) => Done::Written(write(&file, at, &piece)),
+            Order::Read(at, bytes) => {
+                let mut part = vec![0; bytes];
+                Done::Read(at, file.read_exact_at(&mut part, at).map(|()| part))
+            }
+        };
+        if done.send(answer).is_err() {
+            return;
+        }
+        core.send(ToCore::Disk(FromDisk::Spooled));
+    }
+}
+
+/// The append-only file lies on the same volume, and matters more: twice as much stays free as this
+/// file takes. A volume that is memory itself is of no use.
+fn write(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
+    const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+    let volume = rustix::fs::fstatfs(file)?;
+    if volume.f_type == TMPFS_MAGIC {
+        return Err(io::Error::other("the volume is memory"));
+    }
+    if volume.f_bavail.saturating_mul(volume.f_bsize as u64) < 2 * (at + piece.len() as u64) {
+        return Err(io::Error::other("too little room is left"));
+    }
+    file.write_all_at(piece, at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::mailbox;
+
+    #[test]
+    fn all_bytes_come_back_in_order_with_a_file_and_where_there_can_be_none() {
+        let beside = std::env::current_exe().unwrap().with_file_name("");
+        for (directory, has_file) in [(beside.clone(), true), (beside.join("absent"), false)] {
+            let (core, woken) = mailbox(None);
+            let (mut spool, mut all) = (Spool::new(directory, core), Vec::new());
+            for n in 0..250 {
+                let piece = vec![n; 100_003];
+                spool.add(|bytes| bytes.extend_from_slice(&piece));
+                all.extend(piece);
+            }
+            while has_file && spool.memory_bytes() > MEMORY_BYTES {
+                woken.recv().unwrap();
+                spool.hear();
+            }
+            let mut read = Vec::new();
+            while read.len() < all.len() {
+                match spool.behind(read.len() as u64).unwrap() {
+                    Next::Soon => drop(woken.recv().unwrap()),
+                    Next::Part(part) => read.extend_from_slice(&part),
+                    Next::Rest(rest) => read.extend(rest),
+                }
+            }
+            assert!(read == all);
+            assert_eq!(spool.written > 0, has_file);
+        }
+    }
+}
