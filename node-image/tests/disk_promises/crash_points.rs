@@ -1,205 +1,178 @@
 //! D1: whatever disk operation a crash or an error meets, the node comes back alone and has every
-//! write that it had acknowledged.
+//! write that it had acknowledged under its policy.
 //!
-//! strace ends the real program at its n-th system call of a kind, or lets the call fail; what was
-//! written behind the last acknowledged byte is torn at a random place besides. By default a share
-//! of the points of a short run is tried; with `HOLDFAST_CRASH_WRITES` every point of a run of so
-//! many writes, and their number is printed.
+//! The real program runs over `faulty_disk.c`, from its first start on: it appends, rewrites, saves
+//! and changes nodes.conf until the n-th call fails or takes the power along. By default a share of
+//! the points of a short run is tried; with `HOLDFAST_CRASH_POINTS` each of so many.
 
+use std::collections::BTreeSet;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::servers::{Connection, Server, until};
 
-/// System calls by which files change. `write` is also how threads wake each other and log, so some
-/// of its points lie between two operations.
-pub const CALLS: &[&str] = &["write", "fdatasync", "fsync", "rename", "unlink"];
-const WRITES: usize = 24;
+/// By default every seventh of so many points.
+const POINTS: usize = 200;
+/// The work repeats after so many writes; it goes on for as long behind an error.
+const ROUND: usize = 24;
+/// Lives mostly wait.
+const AT_ONCE: usize = 8;
+/// The keys are in this slot.
+const SLOT: &str = "15495";
 
-/// Writes of a run in which every point is to be tried.
-fn writes_of_whole_run() -> Option<usize> {
-    std::env::var("HOLDFAST_CRASH_WRITES").ok().map(|text| text.parse().unwrap())
+#[derive(Debug, Clone, Copy)]
+struct Point {
+    policy: &'static str,
+    errno: i32,
+    nth: usize,
 }
 
-/// What happens to a call.
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Fault {
-    Kill,
-    Error(&'static str),
+/// What the node has answered with OK.
+#[derive(Debug, Default)]
+struct Acknowledged {
+    writes: usize,
+    slots: usize,
 }
 
-struct Life {
-    acknowledged: usize,
-    /// Bytes of the newest increment when the last write was acknowledged.
-    durable_bytes: u64,
+/// What the disk tells: whether the fault was met, and how many writes it has synced.
+fn notes(path: &Path) -> (bool, usize) {
+    let bytes = std::fs::read(path).unwrap();
+    let number = |at: usize| i64::from_ne_bytes(bytes.as_chunks().0[at]) as usize;
+    (number(1) == 1, number(2))
 }
 
-fn newest_increment(server: &Server) -> Option<PathBuf> {
-    let files = std::fs::read_dir(server.dir.join("appendonlydir")).ok()?;
-    let names = files.filter_map(|entry| Some(entry.ok()?.path()));
-    let number = |path: &PathBuf| {
-        let name = path.file_name()?.to_str()?.strip_suffix(".incr.aof")?;
-        name.rsplit('.').next()?.parse::<u32>().ok()
-    };
-    names.filter(|path| number(path).is_some()).max_by_key(|path| number(path))
-}
-
-fn length(path: Option<&PathBuf>) -> u64 {
-    path.and_then(|path| path.metadata().ok()).map_or(0, |found| found.len())
-}
-
-/// Writes, with a rewrite and a snapshot in between, until it is done or the node has gone.
-fn work(server: &Server) -> Life {
-    let mut life = Life { acknowledged: 0, durable_bytes: 0 };
-    let writes = writes_of_whole_run().unwrap_or(WRITES);
-    let Ok(mut client) = Connection::open(server.port) else { return life };
-    for n in 0..writes {
-        let order = match n % WRITES {
-            6 => Some("BGREWRITEAOF"),
-            12 => Some("BGSAVE"),
-            _ => None,
-        };
-        if order.is_some_and(|order| client.call(&[order]).is_err()) {
-            return life;
-        }
-        loop {
-            match client.call(&["SET", &format!("w:{n}"), &n.to_string()]) {
-                Ok(reply) if reply == "OK" => break,
-                Ok(reply) if reply.starts_with("-MISCONF") => {
-                    std::thread::sleep(std::time::Duration::from_millis(50));
+/// Works until the node has gone, refuses, or has lived through a round behind the fault.
+fn work(port: u16, notes_path: &Path, seen: &mut Acknowledged) -> Option<()> {
+    let mut client = Connection::open(port).ok()?;
+    let mut call = |words: &str| client.call(&words.split(' ').collect::<Vec<_>>()).ok();
+    (call(&format!("CLUSTER ADDSLOTS {SLOT}"))? == "OK").then(|| seen.slots += 1)?;
+    for round in 0.. {
+        let is_last = notes(notes_path).0;
+        for step in 0..ROUND {
+            let n = seen.writes;
+            let reply = until("the cluster is up", || {
+                let reply = call(&format!("SET {{a}}:w:{n} {n}"));
+                reply
+                    .as_ref()
+                    .is_none_or(|reply| !reply.starts_with("-CLUSTERDOWN"))
+                    .then_some(reply)
+            })?;
+            assert!(reply == "OK" || reply.starts_with("-MISCONF"), "{reply}");
+            (reply == "OK").then(|| seen.writes += 1)?;
+            match step {
+                4 => drop(call("BGREWRITEAOF")?),
+                10 => drop(call("BGSAVE")?),
+                16 => {
+                    seen.slots += usize::from(call(&format!("CLUSTER ADDSLOTS {round}"))? == "OK");
                 }
-                Ok(reply) => panic!("{reply}"),
-                Err(_) => return life,
+                20 => drop(call("CLUSTER SAVECONFIG")?),
+                _ => {}
             }
         }
-        life.acknowledged = n + 1;
-        life.durable_bytes = length(newest_increment(server).as_ref());
-    }
-    // The connection ends with the node, by this order or by the fault.
-    let _ = client.call(&["SHUTDOWN", "NOW"]);
-    life
-}
-
-/// A server under strace, which ends it or lets a call fail at the n-th of a thread's calls.
-pub struct Faulty {
-    notes: PathBuf,
-}
-
-impl Faulty {
-    pub fn launch(server: &mut Server, call: &str, what: &str, nth: usize, only: &[&str]) -> Self {
-        let inject = format!("inject={call}:{what}:when={nth}");
-        let trace = format!("trace={call}");
-        let notes = server.dir.join("strace");
-        let place = notes.display().to_string();
-        let strace = ["strace", "-f", "-q", "-o", &place, "-e", &trace, "-e", &inject];
-        let end = ["setpriv", "--pdeathsig", "KILL"];
-        server.launch_under(&[&strace[..], only, &end].concat());
-        Self { notes }
-    }
-
-    /// Ends it; true when the fault was met.
-    pub fn end(&mut self, server: &mut Server) -> bool {
-        let notes = std::fs::read_to_string(&self.notes).unwrap();
-        server.kill();
-        // That ended strace; the node under it dies a moment later, and has the port until then.
-        until("the port is free", || TcpListener::bind(("127.0.0.1", server.port)).ok());
-        notes.contains("INJECTED") || notes.contains("killed by SIGKILL")
-    }
-}
-
-/// One point; false when there is none of that number.
-fn try_point(call: &str, nth: usize, fault: Fault) -> bool {
-    let root = tempfile::tempdir().unwrap();
-    let args = ["--appendonly", "yes", "--appendfsync", "always"];
-    let mut server = Server::ours(root.path(), &args);
-    server.ask("SET before 1");
-    server.terminate();
-    let what = match fault {
-        Fault::Kill => "signal=SIGKILL".to_owned(),
-        Fault::Error(error) => format!("error={error}"),
-    };
-    // Only the file itself: a log line that cannot be written is no fault of the disk.
-    let file = newest_increment(&server).unwrap_or_default().display().to_string();
-    let only: &[&str] = if call == "write" && fault != Fault::Kill { &["-P", &file] } else { &[] };
-    let mut faulty = Faulty::launch(&mut server, call, &what, nth, only);
-    let is_up = server.is_ready_or_gone();
-    let life = if is_up { work(&server) } else { Life { acknowledged: 0, durable_bytes: 0 } };
-    let was_met = faulty.end(&mut server);
-    let context = format!("{call} {nth} {fault:?}, {} acknowledged", life.acknowledged);
-    if fault == Fault::Kill && was_met && life.durable_bytes > 0 {
-        tear(&server, life.durable_bytes, nth);
-    }
-    check(&mut server, life.acknowledged, &context);
-    was_met
-}
-
-/// A crash of the machine keeps any part of what was not synced.
-fn tear(server: &Server, durable_bytes: u64, seed: usize) {
-    let Some(path) = newest_increment(server) else { return };
-    let written = length(Some(&path));
-    if written > durable_bytes {
-        let kept = (seed as u64).wrapping_mul(0x9e37_79b9) % (written - durable_bytes);
-        let file = std::fs::File::options().write(true).open(path).unwrap();
-        file.set_len(durable_bytes + kept).unwrap();
-    }
-}
-
-fn check(server: &mut Server, acknowledged: usize, context: &str) {
-    server.launch();
-    assert!(server.is_ready_or_gone(), "{context}: it does not come back\n{}", server.log());
-    assert_eq!(server.ask("GET before"), "1", "{context}");
-    for n in 0..acknowledged {
-        assert_eq!(server.ask(&format!("GET w:{n}")), n.to_string(), "{context}");
-    }
-    // One write may have been on its way; none may be there without those before it.
-    let beyond = format!("EXISTS w:{}", acknowledged + 1);
-    assert_eq!(server.ask(&beyond), "0", "{context}");
-    assert_eq!(server.ask("SET after 1"), "OK", "{context}");
-}
-
-/// Why the points cannot be tried here, if so.
-pub fn obstacle() -> Option<String> {
-    let output = Command::new("strace").args(["-o", "/dev/null", "true"]).output();
-    match output {
-        Err(error) => Some(format!("strace cannot be started: {error}")),
-        Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).into_owned()),
-    }
-}
-
-fn try_all(calls: &[&'static str], fault: Fault) {
-    if let Some(why) = obstacle() {
-        assert!(std::env::var_os("CI").is_none(), "crash points cannot be tried: {why}");
-        eprintln!("NOT RUN: crash points need ptrace and Debian's strace: {why}");
-        return;
-    }
-    let all = writes_of_whole_run().is_some();
-    let mut tried = 0;
-    for call in calls {
-        let mut nth = 1;
-        while try_point(call, nth, fault) {
-            tried += 1;
-            // A different share for each kind of call, and each kind's first points.
-            nth += if all { 1 } else { nth.max(2) };
+        if is_last {
+            break;
         }
-        println!("{call} {fault:?}: there is no number {nth}");
     }
-    println!("{fault:?}: {tried} points tried, {tried} survived");
-    assert!(tried > 0, "no point was met");
+    Some(())
+}
+
+fn try_point(point: Point, ports: (u16, u16), disk: &Path) {
+    let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let args = "--cluster-enabled yes --cluster-require-full-coverage no --databases 1 \
+                --appendonly yes --appendfsync";
+    let args: Vec<&str> = args.split_whitespace().chain([point.policy]).collect();
+    let mut server = Server::ours_at(ports, root.path(), &args);
+    let notes_path = root.path().join("notes");
+    std::fs::write(&notes_path, [0; 24]).unwrap();
+    server.launch_under(&[
+        "env",
+        &format!("LD_PRELOAD={}", disk.display()),
+        &format!("FAULT_AT={}", point.nth),
+        &format!("FAULT_ERRNO={}", point.errno),
+        &format!("FAULT_NOTES={}", notes_path.display()),
+    ]);
+    let mut seen = Acknowledged::default();
+    if server.is_ready_or_gone() {
+        work(server.port, &notes_path, &mut seen);
+    }
+    server.kill();
+    let (is_met, synced) = notes(&notes_path);
+    assert!(is_met, "{point:?} was not met\n{}", server.log());
+    let owed = if point.policy == "always" { seen.writes } else { synced };
+    if let Err(wrong) = check(&mut server, &seen, owed, point.nth.is_multiple_of(50)) {
+        panic!("{point:?}, {seen:?}: {wrong}\n{}", server.log());
+    }
+}
+
+/// `writes`: wait for the two seconds after which a primary that has started takes writes.
+fn check(
+    server: &mut Server,
+    seen: &Acknowledged,
+    owed: usize,
+    writes: bool,
+) -> Result<(), String> {
+    server.launch();
+    if !server.is_ready_or_gone() {
+        return Err("it does not come back".to_owned());
+    }
+    let keys = server.ask("KEYS *");
+    let found: BTreeSet<usize> =
+        keys.split([':', ',', ']']).filter_map(|n| n.parse().ok()).collect();
+    // One write may have been on its way; none may be there without those before it.
+    if !(owed..=seen.writes + 1).contains(&found.len()) || !found.iter().copied().eq(0..found.len())
+    {
+        return Err(format!("{owed} writes are owed, and these are there: {found:?}"));
+    }
+    let state = server.ask("CLUSTER INFO");
+    let slots = state.lines().find_map(|line| line.strip_prefix("cluster_slots_assigned:"));
+    if slots.unwrap().parse::<usize>().unwrap() < seen.slots || server.log().contains("had data") {
+        return Err(format!("it has lost slots, or is lame: {state}"));
+    }
+    if writes && seen.slots > 0 {
+        until("it takes writes", || (server.ask("SET {a}:after 1") == "OK").then_some(()));
+        let mut client = server.connect();
+        for n in found {
+            assert_eq!(client.call(&["GET", &format!("{{a}}:w:{n}")]).unwrap(), n.to_string());
+        }
+    }
+    Ok(())
+}
+
+fn build_disk(place: &Path) -> PathBuf {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/disk_promises/faulty_disk.c");
+    let disk = place.join("faulty_disk.so");
+    let built =
+        Command::new("cc").args(["-O1", "-shared", "-fPIC", source, "-o"]).arg(&disk).status();
+    assert!(built.unwrap().success());
+    disk
 }
 
 #[test]
-fn a_node_killed_at_any_disk_operation_comes_back_with_every_acknowledged_write() {
-    try_all(CALLS, Fault::Kill);
-}
-
-#[test]
-fn a_full_disk_at_any_write_loses_no_acknowledged_write() {
-    try_all(&["write"], Fault::Error("ENOSPC"));
-}
-
-#[test]
-fn a_failed_sync_or_rename_loses_no_acknowledged_write() {
-    try_all(&["fdatasync", "fsync", "rename"], Fault::Error("EIO"));
+fn a_node_comes_back_with_what_it_owes_whichever_disk_operation_fails_or_is_its_last() {
+    let place = tempfile::tempdir().unwrap();
+    let disk = build_disk(place.path());
+    let wished = std::env::var("HOLDFAST_CRASH_POINTS").map(|text| text.parse().unwrap());
+    let (last, step) = wished.map_or((POINTS, 7), |last| (last, 1));
+    // Below those that the kernel gives to connections, of which there are many meanwhile.
+    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    let ports: Vec<u16> = (9100..9900).filter(is_free).take(2 * AT_ONCE).collect();
+    for policy in ["always", "everysec"] {
+        for (name, errno) in [("power lost", 0), ("EIO", 5), ("ENOSPC", 28)] {
+            let (next, survived) = (AtomicUsize::new(1), AtomicUsize::new(0));
+            std::thread::scope(|scope| {
+                for ports in ports.chunks(2) {
+                    scope.spawn(|| {
+                        let all = std::iter::repeat_with(|| next.fetch_add(step, Relaxed));
+                        for nth in all.take_while(|nth| *nth <= last) {
+                            try_point(Point { policy, errno, nth }, (ports[0], ports[1]), &disk);
+                            survived.fetch_add(1, Relaxed);
+                        }
+                    });
+                }
+            });
+            println!("{policy}, {name}: {} points, {survived:?} survived", last.div_ceil(step));
+        }
+    }
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::crash_points::{CALLS, Faulty, obstacle};
 use super::servers::{Connection, Server, content, fill, until, wait_equal};
+use super::traced::{CALLS, Faulty, obstacle};
 
 const ALWAYS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 

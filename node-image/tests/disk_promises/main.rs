@@ -17,4 +17,5 @@ mod servers;
 mod snapshot;
 mod streams;
 mod switched;
+mod traced;
 mod turns;

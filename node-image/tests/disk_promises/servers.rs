@@ -109,12 +109,22 @@ impl Server {
         Self::start("redis-server".into(), root, args)
     }
 
+    /// One of ours on these ports, for clients and for the bus, that does not run yet.
+    pub fn ours_at(ports: (u16, u16), root: &Path, args: &[&str]) -> Self {
+        Self::prepare(env!("CARGO_BIN_EXE_holdfast-node").into(), ports, root, args)
+    }
+
     fn start(program: PathBuf, root: &Path, extra: &[&str]) -> Self {
-        let port = free_port();
+        let mut server = Self::prepare(program, (free_port(), free_port()), root, extra);
+        server.restart();
+        server
+    }
+
+    fn prepare(program: PathBuf, (port, bus): (u16, u16), root: &Path, extra: &[&str]) -> Self {
         let dir = root.join(port.to_string());
         std::fs::create_dir_all(&dir).unwrap();
         let (text, place) = (port.to_string(), dir.display().to_string());
-        let bus = free_port().to_string();
+        let bus = bus.to_string();
         let mut args: Vec<String> = [
             "--port",
             &text,
@@ -130,10 +140,7 @@ impl Server {
         .map(str::to_owned)
         .to_vec();
         args.extend(extra.iter().map(|word| (*word).to_owned()));
-        let mut server = Self { port, dir, program, args, child: None };
-        server.launch();
-        server.wait_ready();
-        server
+        Self { port, dir, program, args, child: None }
     }
 
     /// Starts the process and does not wait for it.

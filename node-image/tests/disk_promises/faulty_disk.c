@@ -1,0 +1,97 @@
+/* A disk that fails at the n-th call that changes it, counted over all threads; see crash_points.rs.
+ *
+ *   FAULT_AT     the number of the call, from 1
+ *   FAULT_ERRNO  what it fails with; 0: the power goes in the middle of it
+ *   FAULT_NOTES  a file that gets three numbers: calls so far, whether the fault was met, and how
+ *                many keys ":w:<n>" were written to an increment before a sync of it
+ *
+ * When the power goes, each file keeps what was synced and a random part of what it has grown by
+ * since. Names stay as they are: a rename without a sync of its directory is not undone. */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+/* A descriptor of its own keeps each inode's number from being used again. */
+static struct file { ino_t inode; int fd; off_t synced; int64_t keys; } files[900];
+static size_t count;
+static struct { int64_t calls, is_met, synced_keys; } *notes;
+static long fault_at, fault_errno;
+static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
+
+__attribute__((constructor)) static void begin(void) {
+    fault_at = atol(getenv("FAULT_AT"));
+    fault_errno = atol(getenv("FAULT_ERRNO"));
+    int fd = open(getenv("FAULT_NOTES"), O_RDWR);
+    notes = mmap(NULL, sizeof *notes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    srandom(fault_at);
+}
+
+static void lose_power(void) {
+    struct stat now;
+    for (struct file *file = files; file < files + count; file++)
+        if (fstat(file->fd, &now) == 0 && now.st_size > file->synced)
+            syscall(SYS_ftruncate, file->fd, file->synced + random() % (now.st_size - file->synced + 1));
+    kill(getpid(), SIGKILL);
+    for (;;) pause();
+}
+
+static struct file *file_of(int fd, const struct stat *now) {
+    for (struct file *file = files; file < files + count; file++)
+        if (file->inode == now->st_ino) return file;
+    if (count == sizeof files / sizeof *files) abort();
+    files[count] = (struct file){now->st_ino, dup(fd), now->st_size, 0};
+    return &files[count++];
+}
+
+static void note_keys(struct file *file, const char *bytes, size_t length) {
+    const char *end = bytes + length;
+    if (length == 0 || *bytes != '#') return;
+    while ((bytes = memmem(bytes, end - bytes, ":w:", 3))) file->keys = atol(bytes += 3) + 1;
+}
+
+/* `fd` is the file that the call is about, or -1 for one about names. */
+static long call(int fd, long number, long a, long b, long c, long d) {
+    struct stat now = {0};
+    int is_file = fd > 2 && fstat(fd, &now) == 0 && (S_ISREG(now.st_mode) || S_ISDIR(now.st_mode));
+    /* Neither the log nor how threads wake each other is the disk's work. */
+    if (fd >= 0 && !is_file) return syscall(number, a, b, c, d);
+    pthread_mutex_lock(&turn);
+    struct file *file = S_ISREG(now.st_mode) ? file_of(fd, &now) : NULL;
+    int writes = number == SYS_write || number == SYS_pwrite64;
+    long result = -1;
+    if (++notes->calls == fault_at) {
+        notes->is_met = 1;
+        if (fault_errno == 0 && writes) syscall(number, a, b, random() % (c + 1), d);
+        if (fault_errno == 0) lose_power();
+        errno = fault_errno;
+    } else if ((result = syscall(number, a, b, c, d)) >= 0 && file) {
+        if (writes) note_keys(file, (const char *)b, result);
+        if (number == SYS_fsync || number == SYS_fdatasync) {
+            file->synced = now.st_size;
+            if (file->keys > notes->synced_keys) notes->synced_keys = file->keys;
+        }
+    }
+    pthread_mutex_unlock(&turn);
+    return result;
+}
+
+ssize_t write(int fd, const void *from, size_t n) { return call(fd, SYS_write, fd, (long)from, n, 0); }
+ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) {
+    return call(fd, SYS_pwrite64, fd, (long)from, n, at);
+}
+int fsync(int fd) { return call(fd, SYS_fsync, fd, 0, 0, 0); }
+int fdatasync(int fd) { return call(fd, SYS_fdatasync, fd, 0, 0, 0); }
+int ftruncate64(int fd, off64_t n) { return call(fd, SYS_ftruncate, fd, n, 0, 0); }
+int rename(const char *from, const char *to) {
+    return call(-1, SYS_renameat, AT_FDCWD, (long)from, AT_FDCWD, (long)to);
+}
+int unlink(const char *path) { return call(-1, SYS_unlinkat, AT_FDCWD, (long)path, 0, 0); }

@@ -1,0 +1,48 @@
+//! Servers under strace, for faults at a system call of one kind.
+
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::Command;
+
+use super::servers::{Server, until};
+
+/// System calls by which files change. `write` is also how threads wake each other and log, so some
+/// of its points lie between two operations.
+pub const CALLS: &[&str] = &["write", "fdatasync", "fsync", "rename", "unlink"];
+
+/// A server under strace, which ends it or lets a call fail at the n-th of a thread's calls.
+pub struct Faulty {
+    notes: PathBuf,
+}
+
+impl Faulty {
+    pub fn launch(server: &mut Server, call: &str, what: &str, nth: usize, only: &[&str]) -> Self {
+        let inject = format!("inject={call}:{what}:when={nth}");
+        let trace = format!("trace={call}");
+        let notes = server.dir.join("strace");
+        let place = notes.display().to_string();
+        let strace = ["strace", "-f", "-q", "-o", &place, "-e", &trace, "-e", &inject];
+        let end = ["setpriv", "--pdeathsig", "KILL"];
+        server.launch_under(&[&strace[..], only, &end].concat());
+        Self { notes }
+    }
+
+    /// Ends it; true when the fault was met.
+    pub fn end(&mut self, server: &mut Server) -> bool {
+        let notes = std::fs::read_to_string(&self.notes).unwrap();
+        server.kill();
+        // That ended strace; the node under it dies a moment later, and has the port until then.
+        until("the port is free", || TcpListener::bind(("127.0.0.1", server.port)).ok());
+        notes.contains("INJECTED") || notes.contains("killed by SIGKILL")
+    }
+}
+
+/// Why the points cannot be tried here, if so.
+pub fn obstacle() -> Option<String> {
+    let output = Command::new("strace").args(["-o", "/dev/null", "true"]).output();
+    match output {
+        Err(error) => Some(format!("strace cannot be started: {error}")),
+        Ok(output) if output.status.success() => None,
+        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
+}
