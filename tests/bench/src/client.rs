@@ -100,6 +100,11 @@ impl Client {
         Ok(())
     }
 
+    /// Whether a section of `INFO` has this text.
+    pub fn tells(&mut self, section: &str, text: &str) -> Result<bool, Failure> {
+        Ok(String::from_utf8_lossy(&self.ask(&["INFO", section])?).contains(text))
+    }
+
     /// A number of `INFO`.
     pub fn info(&mut self, section: &str, field: &str) -> Result<u64, Failure> {
         let text = String::from_utf8_lossy(&self.ask(&["INFO", section])?).into_owned();

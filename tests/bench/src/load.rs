@@ -5,6 +5,7 @@
 //! it. Not known here: what the requests say.
 
 use std::io::{self, Read, Write};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
@@ -171,6 +172,18 @@ pub fn run(
     keys: &Keys,
     shape: Shape,
 ) -> Result<Option<Run>, Failure> {
+    run_until(server, workload, keys, shape, shape.seconds * WARM_UP, &AtomicBool::new(false))
+}
+
+/// The same after so many seconds that are not measured; it ends early when it `is_over`.
+pub fn run_until(
+    server: &Server,
+    workload: &Workload,
+    keys: &Keys,
+    shape: Shape,
+    warm_s: f64,
+    is_over: &AtomicBool,
+) -> Result<Option<Run>, Failure> {
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(1024);
     let mut random = Random(shape.seed.wrapping_mul(0x1234_5678_9ABC_DEF1) + 1);
@@ -186,10 +199,10 @@ pub fn run(
     let mut times = Histogram::new();
     let (mut done, mut cpu_before) = (0_u64, None);
     let began = Instant::now();
-    let warm = Duration::from_secs_f64(shape.seconds * WARM_UP);
+    let warm = Duration::from_secs_f64(warm_s);
     let end = warm + Duration::from_secs_f64(shape.seconds);
     let mut measured_from = began;
-    while began.elapsed() < end {
+    while began.elapsed() < end && !is_over.load(Relaxed) {
         poll.poll(&mut events, Some(Duration::from_millis(100)))?;
         if cpu_before.is_none() && began.elapsed() >= warm {
             (cpu_before, measured_from, done) = (Some(server.cpu_ns()?), Instant::now(), 0);
@@ -214,7 +227,7 @@ pub fn run(
         }
     }
     let seconds = measured_from.elapsed().as_secs_f64();
-    let cpu_ns = server.cpu_ns()? - cpu_before.unwrap_or_default();
+    let cpu_ns = server.cpu_ns()?.saturating_sub(cpu_before.unwrap_or_default());
     Ok(Some(Run {
         per_second: done as f64 / seconds,
         cpu_us: cpu_ns as f64 / 1000.0 / done.max(1) as f64,

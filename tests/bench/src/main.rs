@@ -6,12 +6,14 @@
 //!   cargo run --release -p holdfast-bench -- --standalone --crowd
 //!   cargo run --release -p holdfast-bench -- --peer valkey-server --rate 20000 --only "16 p1"
 //!   cargo run --release -p holdfast-bench -- --growth 20000000
+//!   cargo run --release -p holdfast-bench -- --peer valkey-server --saving 2.5 --runs 10
 //!
 //! The server runs on one core and the load on another, both servers are primaries of the same
 //! 5,461 slots, and a run of ours is followed by one of the peer's: a noisy neighbour hits both.
 //! Figures are medians over the runs. A command that a server does not know is shown as missing.
 //! Not known here: what a good figure is; docs/measurements.md keeps them.
 
+mod churn;
 mod client;
 mod crowd;
 mod growth;
@@ -20,6 +22,7 @@ mod load;
 mod memory;
 mod pace;
 mod report;
+mod saving;
 mod servers;
 mod workloads;
 
@@ -31,7 +34,7 @@ use report::Report;
 use servers::{Program, Server};
 
 /// Whatever went wrong ends the program; the text says what it was about.
-type Failure = Box<dyn std::error::Error>;
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, Parser)]
 #[command(about = "Our node and a peer under the same load, side by side")]
@@ -81,6 +84,15 @@ struct Args {
     /// Instead of all this: what commands cost our node while so many keys come.
     #[arg(long)]
     growth: Option<usize>,
+    /// Instead of all this: saves, full syncs and starts with so many gigabytes of data.
+    #[arg(long)]
+    saving: Option<f64>,
+    /// Saves and full syncs of the peer; 0 leaves it out.
+    #[arg(long, default_value_t = 1)]
+    peer_runs: usize,
+    /// Instead of all this: fragmentation while the sizes of values change.
+    #[arg(long)]
+    churn: bool,
     /// Standalone servers instead of primaries of 5,461 slots.
     #[arg(long)]
     standalone: bool,
@@ -98,7 +110,7 @@ impl Args {
         let program = |path: &PathBuf, port| Program {
             path: path.clone(),
             port,
-            core: self.server_core,
+            core: Some(self.server_core),
             cluster: !self.standalone,
         };
         [program(&self.ours, self.port), program(&self.peer, self.port + 1)]
@@ -114,12 +126,28 @@ fn main() -> Result<(), Failure> {
         }
         return Ok(());
     }
+    if let Some(gigabytes) = args.saving {
+        let both = args.programs().into_iter().zip([args.runs, args.peer_runs]);
+        return both.filter(|(_, runs)| *runs > 0).try_for_each(|(program, runs)| {
+            let program = Program { core: None, cluster: false, ..program };
+            saving::measure(
+                &program,
+                gigabytes * 1e9,
+                runs,
+                args.clients,
+                (args.server_core, args.client_core),
+            )
+        });
+    }
     servers::pin_this_process(args.client_core)?;
     if let Some(keys) = args.growth {
         let [ours, _] = args.programs();
         return growth::measure(&ours, keys);
     }
     let keys = workloads::Keys::new(args.keys, !args.standalone);
+    if args.churn {
+        return args.programs().iter().try_for_each(|program| churn::measure(program, &keys));
+    }
     let mut report = Report::default();
     if !args.no_speed {
         for workload in workloads::all().iter().filter(|workload| args.wants(&workload.name)) {

@@ -3,7 +3,7 @@
 //! Not known here: what is measured.
 
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::client::Client;
 pub const SLOTS_END: u16 = 5460;
 
 /// How long a server may take to serve.
-const START: Duration = Duration::from_secs(20);
+const START: Duration = Duration::from_secs(120);
 
 /// A server that can be started.
 pub struct Program {
@@ -22,8 +22,8 @@ pub struct Program {
     pub path: PathBuf,
     /// Its port on loopback.
     pub port: u16,
-    /// Its core.
-    pub core: usize,
+    /// Its core, if it is kept on one.
+    pub core: Option<usize>,
     /// Whether it serves a third of the slots, or everything.
     pub cluster: bool,
 }
@@ -33,7 +33,7 @@ pub struct Server {
     child: Child,
     port: u16,
     // Removed when the server has ended.
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 /// Keeps the load on one core.
@@ -46,30 +46,52 @@ pub fn pin_this_process(core: usize) -> Result<(), Failure> {
 }
 
 impl Program {
+    /// The same program so many ports further.
+    pub fn beside(&self, ports: u16) -> Self {
+        Self { path: self.path.clone(), port: self.port + ports, ..*self }
+    }
+
     /// Starts it and waits until it serves.
     pub fn start(&self) -> Result<Server, Failure> {
+        self.start_with(&[])
+    }
+
+    /// Ends a server and starts it over its files: how long it took until it served.
+    pub fn restart(&self, server: &mut Server, options: &[&str]) -> Result<Duration, Failure> {
+        if let Ok(refusal) = server.client()?.ask(&["SHUTDOWN", "NOSAVE", "NOW"]) {
+            return Err(String::from_utf8_lossy(&refusal).into_owned().into());
+        }
+        server.child.wait()?;
+        let began = Instant::now();
+        server.child = self.spawn(server.dir.path(), options)?;
+        server.first_client()?;
+        Ok(began.elapsed())
+    }
+
+    fn spawn(&self, dir: &Path, options: &[&str]) -> Result<Child, Failure> {
         if TcpStream::connect(("127.0.0.1", self.port)).is_ok() {
             return Err(format!("somebody listens on port {} already", self.port).into());
         }
-        let dir = tempfile::tempdir()?;
         let port = self.port.to_string();
-        let mut command = Command::new("taskset");
-        command.args(["-c", &self.core.to_string()]).arg(&self.path);
+        let mut command = Command::new(&self.path);
+        if let Some(core) = self.core {
+            command = Command::new("taskset");
+            command.args(["-c", &core.to_string()]).arg(&self.path);
+        }
         command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]);
-        command.arg("--dir").arg(dir.path());
+        command.arg("--dir").arg(dir).args(options);
         if self.cluster {
             command.args(["--cluster-enabled", "yes", "--cluster-require-full-coverage", "no"]);
         }
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let server = Server { child, port: self.port, _dir: dir };
+        Ok(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
+    }
+
+    /// [`Program::start`] with more directives.
+    pub fn start_with(&self, options: &[&str]) -> Result<Server, Failure> {
+        let dir = tempfile::tempdir()?;
+        let server = Server { child: self.spawn(dir.path(), options)?, port: self.port, dir };
         let began = Instant::now();
-        let mut client = loop {
-            match server.client() {
-                Ok(client) => break client,
-                Err(error) if began.elapsed() > START => return Err(error),
-                Err(_) => std::thread::sleep(Duration::from_millis(20)),
-            }
-        };
+        let mut client = server.first_client()?;
         if self.cluster {
             client.ask(&["CLUSTER", "ADDSLOTSRANGE", "0", &SLOTS_END.to_string()])?;
             while client.ask(&["CLUSTER", "INFO"])?.windows(8).all(|text| text != b"state:ok") {
@@ -84,9 +106,31 @@ impl Program {
 }
 
 impl Server {
+    /// A connection, once it listens and has loaded its data.
+    fn first_client(&self) -> Result<Client, Failure> {
+        let began = Instant::now();
+        while began.elapsed() < START {
+            if let Ok(mut client) = self.client()
+                && client.ask(&["DBSIZE"])?.starts_with(b":")
+            {
+                return Ok(client);
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Err(format!("nobody serves on port {}", self.port).into())
+    }
+
     /// A connection to it.
     pub fn client(&self) -> Result<Client, Failure> {
         Ok(Client::new(TcpStream::connect(("127.0.0.1", self.port))?)?)
+    }
+
+    /// Keeps the thread that runs commands on one core.
+    pub fn pin_first_thread(&self, core: usize) -> Result<(), Failure> {
+        let mut cores = rustix::thread::CpuSet::new();
+        cores.set(core);
+        let thread = rustix::process::Pid::from_child(&self.child);
+        Ok(rustix::thread::sched_setaffinity(Some(thread), &cores)?)
     }
 
     /// Its port.
@@ -98,7 +142,10 @@ impl Server {
     pub fn cpu_ns(&self) -> Result<u64, Failure> {
         let mut total = 0;
         for thread in std::fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
-            let text = std::fs::read_to_string(thread?.path().join("schedstat"))?;
+            // A snapshot's thread may just have ended.
+            let Ok(text) = std::fs::read_to_string(thread?.path().join("schedstat")) else {
+                continue;
+            };
             total += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
         }
         Ok(total)
