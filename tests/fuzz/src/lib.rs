@@ -30,6 +30,16 @@ pub const HEAP_BYTES_MAX: usize = 480 * 1024 * 1024;
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, HEAP_BYTES_MAX);
 
+/// Runs a reader of so many bytes with the memory that they can really need: the densest LZF makes
+/// 88 of one, and small elements take some more in the store. A length that is believed ends it.
+pub fn within_bounds<R>(input_bytes: usize, read: impl FnOnce() -> R) -> R {
+    let bound = ALLOCATOR.allocated() + (4 << 20) + 4096 * input_bytes;
+    ALLOCATOR.set_limit(bound.min(HEAP_BYTES_MAX)).expect("no more than that is in use");
+    let result = read();
+    ALLOCATOR.set_limit(HEAP_BYTES_MAX).expect("it only grows");
+    result
+}
+
 /// Turns without any news after which a node is thought to be done.
 const QUIET_TURNS: usize = 3;
 
@@ -85,6 +95,11 @@ impl Node {
         holdfast_node::acl::put(&mut core, user);
         let event_loop = EventLoop::new(poll, core_mailbox);
         Node { core, event_loop, _to_bus: bus_mailbox, _to_disk: disk_mailbox }
+    }
+
+    /// Lets it look at what has come.
+    pub fn turn(&mut self) {
+        self.event_loop.turn(&mut self.core, Some(0));
     }
 
     /// A new client.

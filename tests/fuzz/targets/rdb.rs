@@ -1,0 +1,32 @@
+//! Snapshots: however they are cut into pieces they are read alike, and no length takes memory.
+#![no_main]
+
+use holdfast_store::rdb::{Item, Reader, dump_payload, restore_payload};
+use holdfast_store::{HashSeed, Limits};
+use libfuzzer_sys::fuzz_target;
+
+fn read(bytes: &[u8], piece_bytes: usize, limits: Limits) -> (Vec<Item>, bool) {
+    let (mut reader, mut items) = (Reader::new(limits), Vec::new());
+    for piece in bytes.chunks(piece_bytes) {
+        reader.feed(piece);
+        loop {
+            match reader.next_item() {
+                Ok(Some(item)) => items.push(item),
+                Ok(None) => break,
+                Err(_) => return (items, false),
+            }
+        }
+    }
+    (items, reader.finish().is_ok())
+}
+
+fuzz_target!(|bytes: &[u8]| {
+    let limits = Limits::new(HashSeed([7; 16]));
+    let whole = holdfast_fuzz::within_bounds(bytes.len(), || read(bytes, usize::MAX, limits));
+    assert_eq!(read(bytes, 1 + bytes.len() % 37, limits), whole);
+    for item in whole.0 {
+        // What was loaded must not keep the next start from loading.
+        let Item::Entry { value, .. } = item else { continue };
+        assert_eq!(restore_payload(&dump_payload(&value, &limits), &limits).ok(), Some(value));
+    }
+});
