@@ -60,8 +60,8 @@ impl Dialect {
     }
 
     /// Starts it on what a folder holds.
-    pub fn start_in(self, dir: tempfile::TempDir) -> std::io::Result<Server> {
-        Server::start_in(dir, &self.program(), &[])
+    pub fn start_in(self, dir: tempfile::TempDir, arguments: &[&str]) -> std::io::Result<Server> {
+        Server::start_in(dir, &self.program(), arguments)
     }
 
     /// Starts it; `None`, said aloud, when it is not here.

@@ -158,7 +158,7 @@ fn there_and_back(dialect: Dialect, more: &str) {
         "ours loads {dialect}"
     );
     // And back: what we have loaded and written, the peer loads.
-    let again = dialect.start_in(snapshot_of(&loaded)).expect("the peer loads our snapshot");
+    let again = dialect.start_in(snapshot_of(&loaded), &[]).expect("the peer loads our snapshot");
     assert_eq!(
         without_times(holds(&again)),
         without_times(expected.clone()),
@@ -168,6 +168,47 @@ fn there_and_back(dialect: Dialect, more: &str) {
     let built = ours(dialect, tempfile::tempdir().unwrap());
     fill(&built, more);
     assert_eq!(without_times(holds(&built)), without_times(expected), "built by commands");
+}
+
+const LOGS: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
+
+/// A folder with the append-only files of a server.
+fn files_of(server: &Server) -> tempfile::TempDir {
+    let mut speaker = server.speaker().expect("it accepts");
+    // The reply to this write says that the file has all before it.
+    tell(&mut speaker, "CONFIG SET appendfsync always\nSET int 12345");
+    let dir = tempfile::tempdir().unwrap();
+    let files = dir.path().join("appendonlydir");
+    std::fs::create_dir(&files).unwrap();
+    for file in std::fs::read_dir(server.dir().join("appendonlydir")).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), files.join(file.file_name())).unwrap();
+    }
+    dir
+}
+
+#[test]
+fn each_peer_and_we_load_each_others_append_only_files() {
+    let program = Path::new(env!("CARGO_BIN_EXE_conformance-node"));
+    // Redis 7.0 does not log how far a group has read.
+    let facts = |server: &Server| {
+        let mut facts = without_times(holds(server));
+        facts.retain(|fact| !fact.starts_with("XINFO GROUPS stream"));
+        facts
+    };
+    for (dialect, more) in
+        [(Dialect::Redis7, ""), (Dialect::Valkey8, ""), (Dialect::Valkey9, FIELDS)]
+    {
+        let Some(peer) = dialect.start(LOGS) else { continue };
+        let arguments = [dialect.our_arguments(), LOGS].concat();
+        let built = Server::start(program, &arguments).unwrap();
+        fill(&peer, more);
+        fill(&built, more);
+        let expected = facts(&peer);
+        let loaded = Server::start_in(files_of(&peer), program, &arguments).unwrap();
+        assert_eq!(facts(&loaded), expected, "ours loads {dialect}");
+        let again = dialect.start_in(files_of(&built), LOGS).unwrap();
+        assert_eq!(facts(&again), expected, "{dialect} loads ours");
+    }
 }
 
 #[test]

@@ -165,8 +165,7 @@ impl World {
 
     /// The same without waiting for anything.
     pub fn kill_now(&self, pod: &str) {
-        let folder = std::env::var("HOLDFAST_FAULTS").expect("HOLDFAST_FAULTS names the tools");
-        output(&format!("{folder}/kill"), &["pod", &format!("{}/{pod}", self.namespace)], None);
+        output(&fault_tool("kill"), &["pod", &format!("{}/{pod}", self.namespace)], None);
     }
 
     /// How often the container of this pod was started again.
@@ -206,6 +205,12 @@ impl World {
         let args = ["delete", "namespace", &self.namespace, "--wait=false"];
         run("kubectl", &args, None);
     }
+}
+
+/// The program that makes this fault.
+pub fn fault_tool(name: &str) -> String {
+    let folder = std::env::var("HOLDFAST_FAULTS").expect("HOLDFAST_FAULTS names the tools");
+    format!("{folder}/{name}")
 }
 
 fn pod(item: &Value) -> Pod {
