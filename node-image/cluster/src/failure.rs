@@ -8,14 +8,14 @@
 //!
 //! Not known here: what a failure of a primary leads to; see `election.rs`.
 
-use holdfast_wire::bus::Body;
+use holdfast_wire::bus::{Body, Header};
 use holdfast_wire::id::{BootId, NodeId};
 
 use crate::command::Reply;
 use crate::event::{Millis, Token};
 use crate::mutant::Mutant;
 use crate::node::Node;
-use crate::peer::Kind;
+use crate::peer::{Kind, Peer};
 use crate::ready::LogLevel;
 
 /// A report counts for that many node timeouts.
@@ -199,9 +199,18 @@ impl Node {
         self.changed();
     }
 
-    /// A FAIL packet.
-    pub(crate) fn told_failed(&mut self, sender: NodeId, id: NodeId) {
-        if self.peers.get(&id).is_some_and(|peer| !peer.failed()) {
+    /// A FAIL packet. One from an earlier epoch may have lain in a connection that was cut, and is
+    /// not believed of one of our own kind that has just been heard: that would end its lease.
+    pub(crate) fn told_failed(&mut self, header: &Header, id: NodeId) {
+        let is_outdated = |peer: &Peer| {
+            header.current_epoch < self.current_epoch
+                && peer.kind == Kind::Ours
+                && peer.well()
+                && self.votes(self.id)
+                && self.now.since(peer.heard) < self.config.silence_ms / 2
+        };
+        if self.peers.get(&id).is_some_and(|peer| !peer.failed() && !is_outdated(peer)) {
+            let sender = header.sender;
             self.log(LogLevel::Notice, format!("FAIL message received from {sender} about {id}."));
             self.mark_failed(id);
         }

@@ -86,7 +86,7 @@ impl Node {
             Body::Meet(heartbeat) => self.heartbeat(link, &header, &heartbeat, Beat::Meet),
             // What follows is heard from members alone.
             _ if !known => {}
-            Body::Fail(node) => self.told_failed(header.sender, node),
+            Body::Fail(node) => self.told_failed(&header, node),
             Body::Publish { channel, message, sharded } => {
                 self.out.published.push(Published { channel, message, sharded });
             }

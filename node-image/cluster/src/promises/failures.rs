@@ -1,6 +1,6 @@
 //! Suspicion, failure, forgiveness, and the word of the operator.
 
-use holdfast_wire::bus::{Body, flags};
+use holdfast_wire::bus::{Body, Packet, encode, flags};
 use holdfast_wire::id::BootId;
 
 use crate::command::Reply;
@@ -99,4 +99,19 @@ fn suspicions_travel_in_gossip() {
         _ => false,
     });
     assert!(told);
+}
+
+/// The story: a primary that was cut off and replaced had accused another. Its word arrived when
+/// the network healed, and the accused acknowledged nothing until it was forgiven, 3 s later.
+#[test]
+fn an_accusation_from_an_earlier_epoch_does_not_fail_a_primary_that_answers() {
+    for (epochs_behind, is_believed) in [(1, false), (0, true)] {
+        let mut net = Net::cluster(3, 1);
+        let (link, accused) = (net.introduced(1, 0), net.id(2));
+        let mut header = net.node(1).header();
+        header.current_epoch -= epochs_behind;
+        let frame = encode(&Packet { header, body: Body::Fail(accused) });
+        net.feed(0, Event::Packet { link, frame });
+        assert_eq!(net.node(0).peers[&accused].failed(), is_believed);
+    }
 }
