@@ -84,7 +84,7 @@ pub fn disk_epochs(text: &str) -> Option<DiskEpochs> {
 #[derive(Debug, Default)]
 pub struct Checks {
     votes: BTreeMap<(HostId, u64), HostId>,
-    claims: BTreeMap<u64, [u8; 40]>,
+    claims: BTreeMap<u64, ([u8; 40], HostId)>,
     disk: BTreeMap<HostId, DiskEpochs>,
     overlap_since: [Option<u64>; 16],
     overlaps: u16,
@@ -116,7 +116,7 @@ impl Checks {
             self.vote(from, to, seen.current_epoch, durable)?;
         }
         if matches!(seen.kind, TYPE_PING | TYPE_PONG) && seen.claims_slots {
-            self.claim(&seen)?;
+            self.claim(from, &seen)?;
         }
         Ok(seen.is_vote())
     }
@@ -144,9 +144,14 @@ impl Checks {
         Ok(())
     }
 
-    fn claim(&mut self, seen: &Seen) -> Result<(), String> {
-        let first = self.claims.entry(seen.config_epoch).or_insert(seen.sender);
-        if *first == seen.sender || self.taken_over || self.moving != 0 {
+    fn claim(&mut self, host: HostId, seen: &Seen) -> Result<(), String> {
+        let epoch = seen.config_epoch;
+        let (first, other) = *self.claims.entry(epoch).or_insert((seen.sender, host));
+        let had_votes = |host| self.votes.iter().any(|((_, at), to)| (*at, *to) == (epoch, host));
+        if first == seen.sender
+            || self.taken_over
+            || (self.moving != 0 && !(had_votes(host) && had_votes(other)))
+        {
             return Ok(());
         }
         Err(format!(

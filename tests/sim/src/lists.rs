@@ -25,12 +25,14 @@ pub struct Lists {
     now: [u32; COUNT],
     /// The most that it ever held of what is still the truth.
     held: [u32; COUNT],
+    /// It is the copy of a primary to which nobody had written yet: empty, and rightly so.
+    is_early_copy: bool,
 }
 
 impl Lists {
     /// The data is gone.
     pub fn lose(&mut self) {
-        self.now = [0; COUNT];
+        (self.now, self.is_early_copy) = ([0; COUNT], false);
     }
 
     /// These slots belong to others.
@@ -50,7 +52,7 @@ impl Lists {
 
     /// A replica has what its primary has.
     pub fn copy(&mut self, primary: &Self) {
-        self.now = primary.now;
+        (self.now, self.is_early_copy) = (primary.now, primary.held == [0; COUNT]);
         for (held, now) in self.held.iter_mut().zip(self.now) {
             *held = now.max(*held);
         }
@@ -100,14 +102,14 @@ impl Truth {
             if self.owner[at].is_some_and(|(_, newer)| newer > epoch) {
                 continue;
             }
-            let Lists { now, held } = hosts[host].lists;
+            let Lists { now, held, is_early_copy } = hosts[host].lists;
             let (now, held, all) = (now[at], held[at], self.acknowledged[at]);
             if now < all
                 && self.owner[at].is_some_and(|(old, _)| self.handed == Some((at, old, host)))
             {
                 return Err(format!("M1: host {host} has taken {now} of {all} elements over"));
             }
-            if now < held || (now == 0 && all > 0) {
+            if now < held || (now == 0 && all > 0 && !is_early_copy) {
                 return Err(format!(
                     "R1: host {host} begins to serve {now} elements in slot {}; it had held {held} \
                      of {all}",

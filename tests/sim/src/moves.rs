@@ -28,6 +28,15 @@ use crate::world::{Due, START_MS, World};
 const LOOK_MS: [u64; 2] = [2, 20];
 /// A move without faults is over within this time.
 const MOVE_MS: u64 = 1500;
+/// The stages that a move has reached when it is struck, as the report counts them.
+const STRUCK: [&str; 6] = [
+    "moves struck flowing",
+    "moves struck asking",
+    "moves struck closing",
+    "moves struck bound",
+    "moves struck claiming",
+    "moves struck when over",
+];
 
 /// What the source waits for.
 #[derive(Debug, Clone, Copy)]
@@ -67,8 +76,9 @@ struct Move {
 pub fn moved(world: &mut World) -> Result<(), String> {
     let Some(mut one) = Move::begin(world)? else { return Ok(()) };
     let usual_ms = std::mem::replace(&mut world.replicate_ms, 20);
-    let stage = world.dice.index(6);
+    let stage = world.dice.index(STRUCK.len());
     one.run(world, LOOK_MS[0], MOVE_MS, |one| one.stage() >= stage)?;
+    world.coverage.fault(STRUCK[one.stage()]);
     let ms = world.dice.between(0, 24);
     one.run(world, 1, ms, |_| false)?;
     let (source, target) = (one.source, one.target);
