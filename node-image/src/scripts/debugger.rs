@@ -39,6 +39,8 @@ pub struct Debugger {
     globals: Table,
     /// The script stops at its next line.
     steps: Cell<bool>,
+    /// An order is being obeyed. What that runs does not stop: it could do so without an end.
+    obeys: Cell<bool>,
     breakpoints: RefCell<BTreeSet<usize>>,
     /// What the next answer says.
     lines: RefCell<Vec<String>>,
@@ -47,8 +49,8 @@ pub struct Debugger {
 impl Debugger {
     pub(super) fn new(source: &[u8], globals: Table) -> Self {
         let source = String::from_utf8_lossy(source).lines().map(str::to_owned).collect();
-        let (breakpoints, lines) = Default::default();
-        Self { source, globals, steps: Cell::new(true), breakpoints, lines }
+        let (obeys, breakpoints, lines) = Default::default();
+        Self { source, globals, steps: Cell::new(true), obeys, breakpoints, lines }
     }
 
     /// Adds to the next answer.
@@ -93,7 +95,7 @@ impl Debugger {
     /// The script is about to run a line; true when it is to end instead.
     pub(super) fn at_line(&self, lua: &Lua, line: usize) -> bool {
         let is_marked = self.breakpoints.borrow().contains(&line);
-        if !is_marked && !self.steps.get() {
+        if self.obeys.get() || (!is_marked && !self.steps.get()) {
             return false;
         }
         self.steps.set(true);
@@ -110,7 +112,11 @@ impl Debugger {
                     self.steps.set(false);
                     return false;
                 }
-                order => self.obey(lua, order, rest, line),
+                order => {
+                    self.obeys.set(true);
+                    self.obey(lua, order, rest, line);
+                    self.obeys.set(false);
+                }
             }
         }
         self.steps.set(false);

@@ -127,6 +127,9 @@ fn begin_to_debug(ctx: &Ctx<'_>, program: &Program) -> Result<Option<Rc<Debugger
     let Some(client) = client.filter(|client| client.debugs && !program.is_function) else {
         return Ok(None);
     };
+    if ctx.command.name.starts_with("evalsha") {
+        return Err(CommandError::new("ERR Please use EVAL instead of EVALSHA for debugging"));
+    }
     if ctx.in_exec || !ctx.reply.is_empty() || !client.output.is_empty() {
         return Err(CommandError::new(
             "ERR a script is debugged outside of pipelines and transactions only",

@@ -380,6 +380,7 @@ fn a_script_that_is_debugged_stops_at_its_lines_and_shows_what_it_does() {
         ("continue", "<debug> line 2: {1; \"a\"=\"b\"} * Stopped at 4, stop reason = break point"),
         ("redis get k", "<reply> \"2\""),
         ("eval KEYS[1] .. redis.call('get', 'k')", "<retval> \"k2\""),
+        (r#"eval loadstring("return(7)","@user_script")()"#, "<retval> 7"),
         ("trace", "->#4"),
         ("c", "<endsession>"),
     ] {
