@@ -205,7 +205,7 @@ impl Disk {
             end: batch.end,
             sum: crc32c::crc32c(&batch.bytes),
             names: (self.said != Some(batch.names)).then_some(batch.names),
-            is_durable_before: self.pending.is_empty() && !self.unsynced && batch.time_s.is_none(),
+            is_durable_before: self.pending.is_empty() && !self.unsynced,
             is_last: batch.is_last,
         };
         if let Some(time_s) = batch.time_s {

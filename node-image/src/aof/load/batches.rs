@@ -205,6 +205,8 @@ pub(super) fn was_never_synced(path: &Path, offset: u64) -> bool {
 
 fn is_hole(rest: &[u8], offset: u64) -> bool {
     const PAGE_BYTES: u64 = 4096;
+    /// The time of a batch stands before its line, and is written with it.
+    const STAMP_BYTES_MAX: usize = 26;
     let lines = (1..rest.len()).filter_map(|at| {
         let bytes = rest.get(at..).filter(|bytes| bytes.starts_with(START))?;
         let newline = bytes.iter().take(LINE_BYTES_MAX).position(|byte| *byte == b'\n')?;
@@ -214,7 +216,7 @@ fn is_hole(rest: &[u8], offset: u64) -> bool {
     let mut is_ours = offset > 0 || rest.iter().all(|byte| *byte == 0);
     let mut damaged = rest.len();
     for (at, line) in lines {
-        if line.is_durable_before {
+        if line.is_durable_before && at > STAMP_BYTES_MAX {
             return false;
         }
         is_ours = true;

@@ -31,6 +31,9 @@ fn written(batches: usize, is_synced: impl Fn(usize) -> bool) -> Written {
         write_command(&mut command, &["SET", &format!("key{n}"), &"v".repeat(n * 7 % 60)]);
         batch.extend_from_slice(&command);
         all.log.extend_from_slice(&command);
+        if n % 7 == 6 {
+            all.bytes.extend_from_slice(b"#TS:1798150000\r\n");
+        }
         BatchLine {
             bytes: batch.len(),
             end: all.log.len() as u64,
@@ -129,6 +132,15 @@ fn a_page_that_never_reached_the_disk_ends_the_file_unless_a_later_sync_vouched_
             Err(error) => assert!(refused, "{error}"),
         }
     }
+}
+
+#[test]
+fn a_batch_does_not_vouch_for_its_own_time() {
+    let mut all = written(7, |_| true);
+    let padding = format!("#{}\r\n", "x".repeat(4090 - 3 - all.ends[6]));
+    all.bytes.splice(0..0, padding.bytes());
+    all.bytes[4090..4096].fill(0);
+    assert_eq!(load_bytes(&all.bytes).unwrap().0, 6);
 }
 
 #[test]
