@@ -57,7 +57,7 @@ pub struct Spool {
     /// The file takes no more.
     is_full: bool,
     bytes: u64,
-    /// Bytes in the file; the first piece begins there.
+    /// Bytes in the file, or forgotten; the first piece begins there.
     written: u64,
     /// Pieces that the thread was given, and the place behind them.
     leaving: (usize, u64),
@@ -110,6 +110,18 @@ impl Spool {
             if let Err(error) = self.order(Order::Write(at, piece)) {
                 self.give_up_file(&error);
             }
+        }
+    }
+
+    /// Nobody will ask for the first `at` bytes again.
+    pub fn forget(&mut self, at: u64) {
+        // While there is a file, pieces leave memory by that.
+        while self.is_full
+            && let Some(end) = self.pieces.front().map(|piece| self.written + piece.len() as u64)
+            && end <= at
+        {
+            self.pieces.pop_front();
+            self.written = end;
         }
     }
 
@@ -242,6 +254,9 @@ mod tests {
             }
             assert!(read == all);
             assert_eq!(spool.written > 0, has_file);
+            spool.is_full = true;
+            spool.forget(read.len() as u64);
+            assert!(spool.memory_bytes() < PIECE_BYTES);
         }
     }
 }

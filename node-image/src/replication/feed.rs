@@ -158,6 +158,12 @@ impl Feed {
         self.replicas.iter().filter(|replica| replica.stage == Stage::Online)
     }
 
+    /// Those, and replicas that have a copy and catch up with the stream.
+    pub fn with_copy(&self) -> impl Iterator<Item = &Replica> {
+        let has_copy = |stage| matches!(stage, Stage::Online | Stage::Loaded(_) | Stage::FromFile);
+        self.replicas.iter().filter(move |replica| has_copy(replica.stage))
+    }
+
     /// Number of replicas that get the stream.
     pub fn count_online(&self) -> usize {
         self.online().count()

@@ -30,7 +30,7 @@ const CONGESTED_BYTES: usize = 2 << 20;
 /// A replica that reads less than this within `repl-timeout` may not make writers wait.
 const SUBSTANTIAL_BYTES: u64 = 1 << 20;
 
-/// When so many times the data was written during a sync, its replicas will never catch up.
+/// When so many times the data waits for the replicas of a sync, they will never catch up.
 const HOPELESS_TIMES: usize = 4;
 
 /// Bytes are gathered in pieces of about this size.
@@ -121,13 +121,23 @@ pub(super) fn gather(core: &mut Core) {
     let end = core.log.end();
     let bytes_max = hard.max(core.store.used_bytes().saturating_mul(HOPELESS_TIMES)) as u64;
     let mut overgrown = Vec::new();
-    for group in &mut core.replication.feed.groups {
+    let Feed { groups, replicas, .. } = &mut core.replication.feed;
+    for group in groups {
+        let given = replicas.iter().filter_map(|replica| match replica.stage {
+            Stage::Snapshot(run) | Stage::Loading(run) if run == group.run => Some(0),
+            Stage::Loaded(run) if run == group.run => Some(replica.given - group.offset),
+            _ => None,
+        });
+        let given = given.min().unwrap_or(0);
+        group.since.forget(given);
         let range = group.until..end;
         group.since.add(|bytes| {
             core.log.copy(range, bytes);
         });
         group.until = end;
-        if hard > 0 && (group.since.memory_bytes() > hard || group.since.bytes() > bytes_max) {
+        if hard > 0
+            && (group.since.memory_bytes() > hard || group.since.bytes() - given > bytes_max)
+        {
             overgrown.push(group.run);
         }
     }

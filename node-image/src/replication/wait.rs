@@ -156,13 +156,13 @@ pub fn ask_for_acks(core: &mut Core) {
 /// True when a replica of this primary has not acknowledged this offset.
 pub fn has_lagging(core: &Core, offset: u64) -> bool {
     let feed = &core.replication.feed;
-    !core.replication.is_replica() && feed.count_acked(offset) < feed.count_online()
+    !core.replication.is_replica() && feed.with_copy().any(|replica| replica.acked < offset)
 }
 
 /// Says at the end which replicas lack something.
 pub fn log_lagging(core: &Core, offset: u64) {
     let feed = &core.replication.feed;
-    for replica in feed.online().filter(|replica| replica.acked < offset) {
+    for replica in feed.with_copy().filter(|replica| replica.acked < offset) {
         let name = super::feed::name(core, replica.client);
         let behind = offset - replica.acked;
         let lag_s = (core.now_ms - replica.acked_ms).max(0) / 1000;
@@ -171,7 +171,7 @@ pub fn log_lagging(core: &Core, offset: u64) {
              state=online."
         );
     }
-    let (synced, all) = (feed.count_acked(offset), feed.count_online());
+    let (synced, all) = (feed.count_acked(offset), feed.with_copy().count());
     tracing::info!("{synced} of {all} replicas are in sync when shutting down.");
 }
 
