@@ -152,6 +152,8 @@ pub struct Stats {
     /// Unix time in milliseconds of the core's last loop turn, or of a tick from inside a long
     /// piece of work; /livez looks at it.
     pub core_tick_ms: Gauge,
+    /// How much of its files the start has read; /startupz tells it.
+    pub loaded_percent: Gauge,
 }
 
 impl Stats {

@@ -64,6 +64,7 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
             (true, BootState::Lame) => BootState::Lame,
             _ => shared.boot(),
         },
+        loaded_percent: shared.stats.loaded_percent.get(),
         role: state.role,
         cluster_enabled,
         cluster_ok: state.cluster_ok,

@@ -18,6 +18,8 @@ const CORE_STUCK_MS: u64 = 60_000;
 pub struct Health {
     /// How far the start has come.
     pub boot: BootState,
+    /// How much of its files it has read.
+    pub loaded_percent: i64,
     /// Role of the node.
     pub role: NodeRole,
     /// False when the node runs without the cluster protocol.
@@ -41,7 +43,10 @@ impl Health {
     /// The start is over: the data is read. A lame node has started; it only cannot serve.
     pub fn started(&self) -> Verdict {
         match self.boot {
-            BootState::Loading => Err("the data set is still being read from disk".to_owned()),
+            BootState::Loading => Err(format!(
+                "the data set is still being read from disk: {} %",
+                self.loaded_percent
+            )),
             BootState::Ready | BootState::Lame | BootState::Leaving => Ok(()),
         }
     }
@@ -95,6 +100,12 @@ mod tests {
             slots_owned: 5461,
             ..Health::default()
         }
+    }
+
+    #[test]
+    fn a_node_that_loads_tells_how_far_it_has_come() {
+        let node = Health { boot: BootState::Loading, loaded_percent: 42, ..serving() };
+        assert!(node.started().unwrap_err().ends_with("42 %"));
     }
 
     #[test]

@@ -177,6 +177,8 @@ fn read(
             Err(error) => return Err(failed(error.to_string())),
         };
         core.persistence.boot.progress = core.persistence.boot.progress.max(part.progress);
+        let (read, total) = core.persistence.boot.progress;
+        core.shared.stats.loaded_percent.set((read * 100 / total.max(1)) as i64);
         let mut left = part.loaded.into_iter();
         loop {
             // Most data is in the first database; elsewhere nothing is lost but a little time.
@@ -285,7 +287,11 @@ fn leave_out(core: &mut Core, db: usize, key: Vec<u8>) {
     let boot = &mut core.persistence.boot;
     boot.expired += 1;
     if !boot.is_loading {
-        return core.unit.push_loose(db, None, &[&b"DEL"[..], &key]);
+        // A file that is merged in leaves the key that is there.
+        if !core.store.contains(db, &key, core.now_ms) {
+            core.unit.push_loose(db, None, &[&b"DEL"[..], &key]);
+        }
+        return;
     }
     let (keys, bytes) = &mut boot.left_out;
     *bytes += DEL_BYTES + key.len();
