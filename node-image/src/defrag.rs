@@ -28,7 +28,8 @@ pub struct Defragmentation {
     /// Percent of the time that the run may take.
     share: i64,
     next_look_ms: i64,
-    next_slice_ms: i64,
+    /// In Unix microseconds: at a high share slices are less than a millisecond apart.
+    next_slice_us: i64,
     /// The waste when the last run began.
     waste_bytes: Option<usize>,
     moved: u64,
@@ -38,7 +39,7 @@ pub struct Defragmentation {
 impl Defragmentation {
     /// When there is work again, in Unix milliseconds.
     pub fn due_ms(&self) -> i64 {
-        if self.run.is_some() { self.next_slice_ms } else { i64::MAX }
+        if self.run.is_some() { self.next_slice_us / 1000 } else { i64::MAX }
     }
 
     /// Its lines of INFO.
@@ -89,7 +90,7 @@ pub(crate) fn cron(core: &mut Core) {
 /// A slice of the run, when it is due.
 pub(crate) fn on_turn(core: &mut Core) {
     let state = &mut core.memory.defrag;
-    let Some(run) = state.run.as_mut().filter(|_| core.now_ms >= state.next_slice_ms) else {
+    let Some(run) = state.run.as_mut().filter(|_| core.now_ms >= state.next_slice_us / 1000) else {
         return;
     };
     let (began, mut goes_on) = (Instant::now(), true);
@@ -98,7 +99,8 @@ pub(crate) fn on_turn(core: &mut Core) {
     }
     state.moved += std::mem::take(&mut run.moved);
     state.stayed += std::mem::take(&mut run.stayed);
-    state.next_slice_ms = core.now_ms + SLICE.as_micros() as i64 / 10 / state.share.max(1);
+    let period_us = SLICE.as_micros() as i64 * 100 / state.share.max(1);
+    state.next_slice_us = state.next_slice_us.max(core.now_ms * 1000) + period_us;
     if !goes_on {
         crate::allocator::give_back();
         (state.run, state.next_look_ms) = (None, core.now_ms + LOOK_MS);

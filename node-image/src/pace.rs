@@ -29,6 +29,11 @@ const WINDOW_MS: i64 = 50;
 static HAS_FEW_PROCESSORS: LazyLock<bool> =
     LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|count| count.get() <= 2));
 
+/// Counts the processors; to be called before any thread is kept on one of them.
+pub(crate) fn count_processors() {
+    LazyLock::force(&HAS_FEW_PROCESSORS);
+}
+
 /// What one kind of work has saved up.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {

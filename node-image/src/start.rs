@@ -134,6 +134,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let _held_to_the_end = disk::lock::take(&config)?;
     crate::open_files::fit(&mut config).map_err(StartError::Other)?;
     choose_pages(&config);
+    crate::pace::count_processors();
     processors::warn_of_threads(&config);
     let unix = listen_unix(&config).map_err(system("listen at `unixsocket`"))?;
     write_pid_file(&config);
