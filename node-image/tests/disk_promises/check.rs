@@ -7,7 +7,7 @@ use holdfast_wire::resp::request::encode;
 
 use super::servers::{Server, fill};
 
-fn check(args: &[&str], file: &Path) -> (bool, String) {
+pub fn check(args: &[&str], file: &Path) -> (bool, String) {
     let program = env!("CARGO_BIN_EXE_holdfast-node");
     let output = Command::new(program).args(args).arg(file).output().unwrap();
     (output.status.success(), String::from_utf8(output.stdout).unwrap())

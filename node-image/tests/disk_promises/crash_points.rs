@@ -78,7 +78,8 @@ fn work(port: u16, notes_path: &Path, seen: &mut Acknowledged) -> Option<()> {
     Some(())
 }
 
-fn try_point(point: Point, ports: (u16, u16), disk: &Path) {
+/// Tells how many writes were owed.
+fn try_point(point: Point, ports: (u16, u16), disk: &Path) -> usize {
     let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let args = "--cluster-enabled yes --cluster-require-full-coverage no --databases 1 \
                 --appendonly yes --appendfsync";
@@ -104,6 +105,12 @@ fn try_point(point: Point, ports: (u16, u16), disk: &Path) {
     if let Err(wrong) = check(&mut server, &seen, owed, point.nth.is_multiple_of(50)) {
         panic!("{point:?}, {seen:?}: {wrong}\n{}", server.log());
     }
+    let snapshot = server.dir.join("dump.rdb");
+    if snapshot.exists() {
+        let (is_sound, said) = super::check::check(&["check-rdb"], &snapshot);
+        assert!(is_sound, "{point:?}: {said}");
+    }
+    owed
 }
 
 /// `writes`: wait for the two seconds after which a primary that has started takes writes.
@@ -159,20 +166,27 @@ fn a_node_comes_back_with_what_it_owes_whichever_disk_operation_fails_or_is_its_
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let ports: Vec<u16> = (9100..9900).filter(is_free).take(2 * AT_ONCE).collect();
     for policy in ["always", "everysec"] {
-        for (name, errno) in [("power lost", 0), ("EIO", 5), ("ENOSPC", 28)] {
-            let (next, survived) = (AtomicUsize::new(1), AtomicUsize::new(0));
+        for (name, errno) in [("power lost", 0), ("EIO", 5), ("ENOSPC", 28), ("EROFS", 30)] {
+            // The node takes it as it takes EIO; a share of the points shows that.
+            let (last, step) = if name == "EROFS" { (POINTS, 7) } else { (last, step) };
+            let [next, survived, owed] = [1, 0, 0].map(AtomicUsize::new);
             std::thread::scope(|scope| {
                 for ports in ports.chunks(2) {
                     scope.spawn(|| {
                         let all = std::iter::repeat_with(|| next.fetch_add(step, Relaxed));
                         for nth in all.take_while(|nth| *nth <= last) {
-                            try_point(Point { policy, errno, nth }, (ports[0], ports[1]), &disk);
+                            let point = Point { policy, errno, nth };
+                            owed.fetch_add(try_point(point, (ports[0], ports[1]), &disk), Relaxed);
                             survived.fetch_add(1, Relaxed);
                         }
                     });
                 }
             });
-            println!("{policy}, {name}: {} points, {survived:?} survived", last.div_ceil(step));
+            let points = last.div_ceil(step);
+            println!(
+                "{policy}, {name}: {points} points, {survived:?} survived, {owed:?} writes owed"
+            );
+            assert!(owed.into_inner() > 0, "nothing was asked of the node");
         }
     }
 }

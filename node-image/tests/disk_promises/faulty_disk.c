@@ -67,15 +67,22 @@ static long call(int fd, long number, long a, long b, long c, long d) {
     pthread_mutex_lock(&turn);
     struct file *file = S_ISREG(now.st_mode) ? file_of(fd, &now) : NULL;
     int writes = number == SYS_write || number == SYS_pwrite64;
+    int syncs = number == SYS_fsync || number == SYS_fdatasync;
     long result = -1;
     if (++notes->calls == fault_at) {
         notes->is_met = 1;
         if (fault_errno == 0 && writes) syscall(number, a, b, random() % (c + 1), d);
         if (fault_errno == 0) lose_power();
+        /* A write may get some of its bytes out first; a sync that fails loses the dirty pages. */
+        if (writes && c > 1 && random() % 2) syscall(number, a, b, random() % c, d);
+        if (syncs && file && now.st_size > file->synced) {
+            syscall(SYS_ftruncate, fd, file->synced);
+            syscall(SYS_ftruncate, fd, now.st_size);
+        }
         errno = fault_errno;
     } else if ((result = syscall(number, a, b, c, d)) >= 0 && file) {
         if (writes) note_keys(file, (const char *)b, result);
-        if (number == SYS_fsync || number == SYS_fdatasync) {
+        if (syncs) {
             file->synced = now.st_size;
             if (file->keys > notes->synced_keys) notes->synced_keys = file->keys;
         }
