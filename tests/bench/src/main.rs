@@ -24,6 +24,7 @@ mod pace;
 mod report;
 mod saving;
 mod servers;
+mod together;
 mod workloads;
 
 use std::path::PathBuf;
@@ -87,6 +88,9 @@ struct Args {
     /// Instead of all this: saves, full syncs and starts with so many gigabytes of data.
     #[arg(long)]
     saving: Option<f64>,
+    /// Instead: our node's memory during a save, a full sync and a migration of so many gigabytes.
+    #[arg(long)]
+    together: Option<f64>,
     /// Saves and full syncs of the peer; 0 leaves it out.
     #[arg(long, default_value_t = 1)]
     peer_runs: usize,
@@ -119,6 +123,10 @@ impl Args {
 
 fn main() -> Result<(), Failure> {
     let args = Args::parse();
+    if let Some(gigabytes) = args.together {
+        let [ours, _] = args.programs();
+        return together::measure(&Program { core: None, cluster: true, ..ours }, gigabytes * 1e9);
+    }
     if args.crowd {
         for program in args.programs() {
             let crowd = crowd::measure(&program, args.runs, args.seconds)?;

@@ -26,12 +26,12 @@ use crate::workloads::{Keys, Random, Workload};
 
 const VALUE_BYTES: usize = 1000;
 /// What a key with such a value takes, about.
-const KEY_BYTES: usize = 1120;
+pub const KEY_BYTES: usize = 1120;
 /// A replica that lacks less has caught up.
 const NEAR_BYTES: u64 = 8 << 20;
 const BEFORE: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(180);
+pub const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Records with names that repeat and contents that do not: compression saves about half.
 static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -43,7 +43,8 @@ static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| {
     (0..2000).map(record).collect::<String>().into_bytes()
 });
 
-fn value(random: &mut Random) -> &'static [u8] {
+/// A value of a thousand bytes.
+pub fn value(random: &mut Random) -> &'static [u8] {
     let from = random.below(TEXT.len() - VALUE_BYTES);
     TEXT.get(from..from + VALUE_BYTES).unwrap_or_default()
 }
@@ -59,6 +60,8 @@ struct Bench<'a> {
     control: Server,
     clients: usize,
     is_ours: bool,
+    /// Its memory with the data loaded, before the first run.
+    rest_bytes: u64,
 }
 
 /// Measures so many runs of each kind with so many bytes of data.
@@ -90,10 +93,9 @@ pub fn measure(
     }
     let control = program.beside(2).start()?;
     pin_this_process(cores.1)?;
-    for one in [&server, &control] {
-        one.pin_first_thread(cores.0)?;
-    }
-    let mut bench = Bench { program, keys, server, control, clients, is_ours };
+    server.pin_first_thread(cores.0)?;
+    let rest_bytes = server.rss_bytes()?;
+    let mut bench = Bench { program, keys, server, control, clients, is_ours, rest_bytes };
     table("save", runs, || bench.save())?;
     table("sync, sink", runs, || bench.sync_to_sink())?;
     table("sync, here", 1, || bench.sync())?;
@@ -224,7 +226,7 @@ impl Bench<'_> {
         let is_over = AtomicBool::new(false);
         let mut client = self.server.client()?;
         client.ask(&["CONFIG", "RESETSTAT"])?;
-        let (rest_bytes, began) = (self.server.rss_bytes()?, Instant::now());
+        let (rest_bytes, began) = (self.rest_bytes, Instant::now());
         let mut watch = || -> Result<u64, Failure> {
             begin()?;
             let mut peak_bytes = rest_bytes;
