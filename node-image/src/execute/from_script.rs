@@ -139,6 +139,10 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
     {
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }
+    // A script that has begun to write is not stopped half-way.
+    if rules.wrote {
+        return Ok(());
+    }
     if command.is_write() {
         if let Some(error) = crate::replication::refuse_write(core) {
             return Err(error);
@@ -147,9 +151,7 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
             return Err(error);
         }
     }
-    // A script that has begun to write is not stopped half-way.
-    if command.flags.has(Flags::DENYOOM) && !rules.allow_oom && !rules.wrote && core.memory.is_short
-    {
+    if command.flags.has(Flags::DENYOOM) && !rules.allow_oom && core.memory.is_short {
         return Err(CommandError::OOM);
     }
     Ok(())
