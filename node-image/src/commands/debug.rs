@@ -358,6 +358,7 @@ fn log(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     Ok(Outcome::Done)
 }
 
+/// As in Redis, neither replicas nor the append-only file hear of these keys.
 fn populate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     allowed(ctx)?;
     let number = |at: usize| args.get(at).map(|arg| parse_i64(arg));
@@ -380,7 +381,6 @@ fn populate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
         if let Some(size) = size {
             value.resize(size, 0);
         }
-        ctx.effect(&[b"SET", &key[..], &value[..]]);
         ctx.core.store.insert(
             db,
             &key,
