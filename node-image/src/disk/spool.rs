@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::FromDisk;
+use crate::config::{Config, Name};
 use crate::messages::{Outbox, ToCore};
 
 /// Bytes gather in pieces of about this size.
@@ -52,6 +53,7 @@ pub enum Next {
 /// See the head of this file.
 pub struct Spool {
     directory: PathBuf,
+    config: Arc<Config>,
     core: Outbox<ToCore>,
     thread: Option<(Sender<Order>, Receiver<Done>)>,
     /// The file takes no more.
@@ -75,10 +77,22 @@ impl std::fmt::Debug for Spool {
 
 impl Spool {
     /// An empty one, whose file would lie in this directory.
-    pub fn new(directory: PathBuf, core: Outbox<ToCore>) -> Self {
+    pub fn new(directory: PathBuf, config: Arc<Config>, core: Outbox<ToCore>) -> Self {
         let (pieces, last, read) = Default::default();
         let (thread, is_full, leaving) = (None, false, (0, 0));
-        Self { directory, core, thread, is_full, bytes: 0, written: 0, leaving, pieces, last, read }
+        Self {
+            directory,
+            config,
+            core,
+            thread,
+            is_full,
+            bytes: 0,
+            written: 0,
+            leaving,
+            pieces,
+            last,
+            read,
+        }
     }
 
     /// All bytes.
@@ -182,7 +196,11 @@ impl Spool {
                 let ((orders, inbox), (answers, done)) = (channel(), channel());
                 let (directory, core) = (self.directory.clone(), self.core.clone());
                 let thread = std::thread::Builder::new().name("spool".to_owned());
-                thread.spawn(move || serve(&directory, &inbox, &answers, &core))?;
+                let config = Arc::clone(&self.config);
+                thread.spawn(move || {
+                    crate::processors::bind(&config, Name::BgsaveCpulist);
+                    serve(&directory, &inbox, &answers, &core);
+                })?;
                 self.thread.insert((orders, done))
             }
         };
@@ -234,7 +252,8 @@ mod tests {
         let beside = std::env::current_exe().unwrap().with_file_name("");
         for (directory, has_file) in [(beside.clone(), true), (beside.join("absent"), false)] {
             let (core, woken) = mailbox(None);
-            let (mut spool, mut all) = (Spool::new(directory, core), Vec::new());
+            let config = crate::core::tests::core().shared.config.load_full();
+            let (mut spool, mut all) = (Spool::new(directory, config, core), Vec::new());
             for n in 0..250 {
                 let piece = vec![n; 100_003];
                 spool.add(|bytes| bytes.extend_from_slice(&piece));

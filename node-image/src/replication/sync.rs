@@ -266,7 +266,11 @@ fn begin_group(
     core.replication.feed.groups.push(Group {
         run,
         offset,
-        since: Spool::new(path_in_dir(&core.config, ""), core.to_core.clone()),
+        since: Spool::new(
+            path_in_dir(&core.config, ""),
+            core.shared.config.load_full(),
+            core.to_core.clone(),
+        ),
         until: offset,
         mark,
         begun: false,
