@@ -68,7 +68,7 @@ fn close_reply(core: &mut Core, id: ClientId, mut reply: ReplyBuf) {
 }
 
 /// Runs or refuses one request of a client. A replica would take a reply for a part of its stream:
-/// who asks for one is cut off.
+/// who asks for one is cut off, and the log says so in the words that Redis' users look for.
 fn run_request(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut ReplyBuf) -> Ran {
     if core.clients.get(id).is_none_or(|client| client.kind != ClientKind::Replica) {
         return admit_and_run(core, id, args, reply);

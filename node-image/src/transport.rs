@@ -296,3 +296,16 @@ impl From<TcpStream> for Socket {
         Self::Plain(socket)
     }
 }
+
+/// Writes what the kernel takes.
+pub(crate) fn write_some(socket: &mut Socket, output: &mut Vec<u8>) -> io::Result<()> {
+    while !output.is_empty() {
+        match socket.write(output) {
+            Ok(written) => drop(output.drain(..written)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    socket.push()
+}

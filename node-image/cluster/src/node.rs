@@ -125,15 +125,11 @@ impl Node {
         let mut rng = Rng::new(seed);
         let saved = match nodes_conf {
             Some(text) if !text.trim().is_empty() => nodes_conf::read(text)?,
-            _ => Saved {
-                id: NodeId(rng.bytes()),
-                shard: Some(ShardId(rng.bytes())),
-                ..Saved::default()
-            },
+            _ => Saved { id: NodeId(rng.bytes()), ..Saved::default() },
         };
         let shard = saved.shard.unwrap_or_else(|| ShardId(rng.bytes()));
-        let had_slots = saved.slots.has_slots(saved.id);
         Ok(Self {
+            had_slots_at_start: saved.slots.has_slots(saved.id),
             ip: config.announce_ip,
             cluster: saved.cluster.or(config.cluster_id),
             config,
@@ -169,7 +165,6 @@ impl Node {
             facts: ReplicationFacts::default(),
             reigns: Reigns::default(),
             lame: false,
-            had_slots_at_start: had_slots,
             health: Health::default(),
             leases: Leases::of(saved.entering),
             election: Election::default(),

@@ -7,11 +7,11 @@
 //!
 //! ```text
 //!   loss ──────────────── node timeout ────────────────> the replica suspects: FAIL, if
-//!          a voter pings ── the same ping, unanswered ──> a majority are witnesses or have reported
+//!          a voter pings ── the same ping, unanswered ──> a majority witness it or have reported
 //! ```
 //!
 //! Nobody fails by the word of a replica alone, and clocks are not compared: a ping is known by its
-//! number, and its age by how long that number has been heard here. `docs/adr/0021` has the reasons.
+//! number, and its age by how long that number has been heard here. ADR 21 has the reasons.
 //! Not known here: how opinions are counted (`failure.rs`).
 
 use holdfast_wire::bus::Gossip;

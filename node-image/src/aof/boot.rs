@@ -42,7 +42,7 @@ pub(crate) struct Boot {
     keys: u64,
     /// Keys that were left out, since their time was over.
     expired: u64,
-    /// Their databases and names, while the backlog can hold their ends, and the bytes of all these.
+    /// Their databases and names, while the backlog can hold their ends, and the bytes of these.
     left_out: (Vec<(usize, Vec<u8>)>, usize),
 }
 

@@ -13,7 +13,7 @@
 //! replica of ours is; which primary is right.
 
 use std::collections::VecDeque;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ use crate::core::Core;
 use crate::event_loop::REPLICATION_TOKENS;
 use crate::shared::Shared;
 use crate::tls::server_name;
-use crate::transport::{Socket, connect_from};
+use crate::transport::{Socket, connect_from, write_some};
 
 /// Rest between two attempts.
 const RETRY_MS: i64 = 1000;
@@ -195,6 +195,7 @@ pub fn drop_link(core: &mut Core) {
 pub(super) fn fail(core: &mut Core, why: &str) {
     tracing::warn!("MASTER <-> REPLICA sync: {why}");
     if let Some(bytes) = core.replication.following.as_ref().and_then(Following::receiving_bytes) {
+        // It begins as Redis' line does, which alerts and tests look for.
         tracing::warn!("Internal error in RDB reading at offset {bytes}: the old data stays");
     }
     drop_link(core);
@@ -338,19 +339,6 @@ fn flush(core: &mut Core) {
         return;
     }
     fail(core, &format!("failed to write: {error}"));
-}
-
-/// Writes what the kernel takes.
-fn write_some(socket: &mut Socket, output: &mut Vec<u8>) -> io::Result<()> {
-    while !output.is_empty() {
-        match socket.write(output) {
-            Ok(written) => drop(output.drain(..written)),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    socket.push()
 }
 
 /// The stream rests while this node could not keep what it brings.

@@ -231,7 +231,7 @@ fn a_job_to_a_dead_target_fails_with_its_reason_and_the_source_goes_on_serving()
     assert!(cluster.nodes[0].state().slots.contains(&(0, 5460)));
 }
 
-/// The story: a target was killed, replaced and started again. As a replica it had keys of the slots
+/// The story: a target was killed, replaced and started again. As a replica it had keys of slots
 /// on their way and said for a minute that it was still deleting them; no other move could begin.
 #[test]
 fn a_replica_takes_no_slots_and_says_so_at_once() {

@@ -58,8 +58,8 @@ struct Shape {
     lasts_ms_max: u64,
 }
 
-/// Draws the shape and the settings. One life of forty is a long one with slow clocks: hours in which
-/// entries expire, suspicions are forgotten and epochs rise.
+/// Draws the shape and the settings. One life of forty is a long one with slow clocks: hours in
+/// which entries expire, suspicions are forgotten and epochs rise.
 fn draw(dice: &mut Dice, mutant: Option<Mutant>) -> (Shape, Config) {
     let primaries = dice.between(3, 5) as usize;
     let replicas = dice.between(1, 4.min(9 - primaries as u64)) as usize;

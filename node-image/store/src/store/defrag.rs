@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   pages   |x . . x . .|. . x . . .|x x x x x x|     first walk: how much of each page is used
-//!           |x x . x . .|           |x x x x x x|     second walk: what lies in a thin one is copied
+//!           |x x . x . .|           |x x x x x x|     second walk: thin ones are copied from
 //! ```
 //!
 //! The allocator does not tell how full a page is, but addresses do. It fills one page after the
