@@ -117,6 +117,7 @@ impl Node {
         for loser in losers {
             if newcomer && !self.slots.has_slots(loser) {
                 self.lease_passes(loser, claimer);
+                self.inherit_wish_for_replicas(loser, claimer);
             }
         }
         self.migrating.retain(|slot, _| !won.contains(*slot));

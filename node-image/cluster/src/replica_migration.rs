@@ -20,10 +20,25 @@ impl Node {
         self.peers.values().filter(live).count() as u64 + me
     }
 
+    /// The mark is not in nodes.conf, but replicas that have failed are.
+    fn had_replicas(&self, id: NodeId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.migrate_to)
+            || self.peers.values().any(|peer| peer.primary == Some(id))
+    }
+
+    /// The successor of a primary that had replicas may be given one, too.
+    pub(crate) fn inherit_wish_for_replicas(&mut self, predecessor: NodeId, successor: NodeId) {
+        let had_replicas = self.had_replicas(predecessor);
+        if let Some(peer) = self.peers.get_mut(&successor) {
+            peer.migrate_to |= had_replicas;
+        }
+    }
+
     fn is_orphan(&self, id: NodeId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.migrate_to && !peer.failed())
+        self.peers.get(&id).is_some_and(|peer| !peer.failed())
             && self.slots.has_slots(id)
             && self.replicas_that_live(id) == 0
+            && self.had_replicas(id)
     }
 
     /// Follows an orphan when this replica is the one to go.

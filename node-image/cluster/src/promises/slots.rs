@@ -235,6 +235,16 @@ fn an_orphan_gets_a_replica_from_where_there_are_two() {
     net.run_until("adopted", |net| net.nodes().any(|node| node.primary == Some(orphan)));
 }
 
+/// The story: the last replica of a shard took over, and never got one of its own.
+#[test]
+fn a_successor_without_replicas_is_an_orphan_too() {
+    let mut net = Net::cluster(3, 2);
+    net.kill(3);
+    net.kill(0);
+    let orphan = net.id(6);
+    net.run_until("adopted", |net| net.nodes().any(|node| node.primary == Some(orphan)));
+}
+
 /// Marks slots of node 0 as ones that node 1 may claim; gives the highest epoch for it.
 fn let_leave(net: &mut Net, slots: &SlotSet) -> u64 {
     let change = TransitChange::Leave(net.id(1));
