@@ -161,6 +161,9 @@ pub(crate) fn hear(core: &mut Core, words: &[u8]) {
 pub(crate) fn hear_promises(core: &mut Core, text: &[u8]) {
     let Some(promised) = read_promises(text) else { return };
     let is_taking = !core.migrations.told.slots.is_empty();
+    // Their keys are strays as soon as they are claimed, and the primary may not live to say so.
+    let slots = &mut core.migrations.told.slots;
+    promised.values().for_each(|leaving| *slots = slots.union(&leaving.slots));
     let command = ClusterCommand::HearPrimary { promised, is_taking };
     let asker = Asker::Thread(std::sync::mpsc::channel().0);
     core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });

@@ -52,6 +52,10 @@ fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slo
         (cluster.nodes[heir].state().slots == [(MOVING, 3276)]).then_some(())
     });
     check(&cluster, &keys);
+    // The story: the dead source could not tell it to delete them, and they stayed for good.
+    until("the successor has deleted what has moved", || {
+        cluster.nodes[heir].log().contains("keys of slots that belong to other").then_some(())
+    });
 }
 
 #[test]
