@@ -439,6 +439,10 @@ impl Open {
             let path = self.path.clone();
             return reader.finish().map_err(|error| LoadError::Snapshot { path, error });
         }
+        // Its checksum was right, so it is not torn.
+        if self.batch.is_some() {
+            return Err(self.damaged("a batch ends inside a command"));
+        }
         let whole = self.unit.as_ref().map_or(self.offset, |(start, _)| *start);
         let torn = self.buffer.len() > self.at || self.unit.is_some();
         if !torn {

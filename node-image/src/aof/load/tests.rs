@@ -134,6 +134,17 @@ fn a_page_that_never_reached_the_disk_ends_the_file_unless_a_later_sync_vouched_
     }
 }
 
+/// The story: it was cut as if it were torn, and the next start found the batch torn again.
+#[test]
+fn a_whole_batch_that_ends_inside_a_command_is_damage() {
+    let (batch, mut file) = (b"*2\r\n$3\r\nDEL", Vec::new());
+    let (bytes, sum, names) = (batch.len(), crc32c::crc32c(batch), Some(NAMES));
+    BatchLine { bytes, end: 99, sum, names, is_durable_before: true, is_last: false }
+        .write(&mut file);
+    file.extend_from_slice(batch);
+    assert!(matches!(load_bytes(&file), Err(LoadError::Damaged { .. })));
+}
+
 #[test]
 fn a_batch_does_not_vouch_for_its_own_time() {
     let mut all = written(7, |_| true);
