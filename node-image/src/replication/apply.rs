@@ -15,7 +15,8 @@ pub(super) fn apply(core: &mut Core) -> Result<(), String> {
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     let input = std::mem::take(&mut following.input);
     let mut parser = std::mem::take(&mut following.parser);
-    let mut at = following.at;
+    // Taken as well: a request of the stream may ask how much of the input is left.
+    let mut at = std::mem::take(&mut following.at);
     let result = apply_all(core, &input, &mut parser, &mut at, &limits);
     let Some(following) = &mut core.replication.following else { return result };
     following.input = input;
