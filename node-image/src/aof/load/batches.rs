@@ -216,10 +216,13 @@ fn is_hole(rest: &[u8], offset: u64) -> bool {
     let mut is_ours = offset > 0 || rest.iter().all(|byte| *byte == 0);
     let mut damaged = rest.len();
     for (at, line) in lines {
-        if line.is_durable_before && at > STAMP_BYTES_MAX {
+        is_ours = true;
+        if at <= STAMP_BYTES_MAX {
+            continue;
+        }
+        if line.is_durable_before {
             return false;
         }
-        is_ours = true;
         damaged = damaged.min(at);
     }
     let page_ends =

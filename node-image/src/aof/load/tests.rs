@@ -146,12 +146,17 @@ fn a_whole_batch_that_ends_inside_a_command_is_damage() {
 }
 
 #[test]
-fn a_batch_does_not_vouch_for_its_own_time() {
-    let mut all = written(7, |_| true);
-    let padding = format!("#{}\r\n", "x".repeat(4090 - 3 - all.ends[6]));
-    all.bytes.splice(0..0, padding.bytes());
-    all.bytes[4090..4096].fill(0);
-    assert_eq!(load_bytes(&all.bytes).unwrap().0, 6);
+fn a_batch_with_a_time_is_cut_whichever_of_its_pages_is_lost() {
+    let all = written(7, |_| true);
+    let length = all.ends[7] - all.ends[6];
+    for begin in 4097 - length..4096 {
+        let padding = format!("#{}\r\n", "x".repeat(begin - 3 - all.ends[6]));
+        for lost in [begin..4096, 4096..begin + length] {
+            let mut bytes = [padding.as_bytes(), &all.bytes].concat();
+            bytes[lost.clone()].fill(0);
+            assert_eq!(load_bytes(&bytes).unwrap().0, 6, "{lost:?}");
+        }
+    }
 }
 
 #[test]
