@@ -69,6 +69,10 @@ pub(super) fn tell(core: &mut Core) {
     if !is_new && !is_old && (promises.is_empty() || told.to == to) {
         return;
     }
+    if to.is_empty() && strays.is_empty() && promises.is_empty() {
+        // The end is said only once: not while a replica that has heard the rest is away.
+        return;
+    }
     let promises = promises.clone();
     if !to.is_empty() && core.replication.feed.online().all(|one| one.node_id.is_some()) {
         if core.pauses.writes_paused(now_ms) {
