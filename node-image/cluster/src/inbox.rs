@@ -262,8 +262,9 @@ impl Node {
         let was_primary = !peer.is_replica;
         peer.is_replica = header.replica_of.is_some();
         peer.primary = header.replica_of;
+        // Who was a replica leads a shard that had one.
+        peer.migrate_to = !peer.is_replica;
         if let Some(primary) = header.replica_of {
-            peer.migrate_to = false;
             if was_primary {
                 self.slots.clear(id);
                 // It speaks for its successor now, whose own word may come later. Until then the
