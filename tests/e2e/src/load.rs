@@ -97,6 +97,11 @@ impl Load {
         Self { stop, writers, addresses: Some(watcher), password }
     }
 
+    /// Nothing more is written.
+    pub fn stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+
     /// Ends the load and looks up every acknowledged write. `broken`: from when to when something
     /// was broken, for the ages of what was lost: a write of that time has age 0, one before it
     /// the time until then, one after it may never be lost.
@@ -106,7 +111,7 @@ impl Load {
         cluster: &str,
         broken: &[(Instant, Instant)],
     ) -> Outcome {
-        self.stop.store(true, Ordering::Relaxed);
+        self.stop();
         if let Some(watcher) = self.addresses.take() {
             watcher.join().expect("the watcher ends");
         }

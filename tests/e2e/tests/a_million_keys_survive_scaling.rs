@@ -25,10 +25,21 @@ fn a_million_keys_survive_scaling_out_and_in_under_writes() {
         said
     };
     let filled = million("fill");
+    // What the machine does to all pods is told from what scaling does by a cluster left alone.
+    world.create("control", "shards: 3\nreplicasPerShard: 1");
+    let control = Load::start(&world, "control", 6);
     let load = Load::start(&world, "cache", 6);
     scale(&world, 5);
     scale(&world, 3);
+    control.stop();
     let outcome = load.finish(&world, "cache", &[]);
+    let control = control.finish(&world, "control", &[]);
+    println!(
+        "{} % of the control's writes; longest gap {:.0?}, the control's {:.0?}",
+        100 * outcome.acknowledged / control.acknowledged,
+        outcome.longest_gap(),
+        control.longest_gap()
+    );
     assert_eq!(outcome.lost, 0, "{outcome}");
     assert_eq!(outcome.doubled, 0, "{outcome}");
     assert_eq!(filled, million("check"), "the checksum of all keys and values");
