@@ -294,6 +294,7 @@ impl Open {
                 }
                 // An old append-only file may go on with commands behind its snapshot.
                 Some(Item::End) => {
+                    chain.on_snapshot();
                     if self.empty_keys > 0 {
                         tracing::info!("Loaded, empty keys skipped: {}.", self.empty_keys);
                     }
@@ -321,13 +322,13 @@ impl Open {
                 match self.begin_batch() {
                     Ok(true) => continue,
                     Ok(false) => return Ok(None),
-                    Err(problem) => return self.broken(problem),
+                    Err(problem) => return self.broken(problem, chain),
                 }
             }
             let step = read_command(rest).map_err(|problem| problem.to_string());
             let step = match step.and_then(batches::believe(rest)) {
                 Ok(step) => step,
-                Err(problem) => return self.broken(&problem),
+                Err(problem) => return self.broken(&problem, chain),
             };
             let (args, bytes) = match step {
                 // A large command is not looked at again before its buffer has doubled.
@@ -372,8 +373,8 @@ impl Open {
 
     /// What stands here cannot be read: the file ends behind its last batch, as if it had been torn
     /// there, or it is damaged.
-    fn broken(&mut self, problem: &str) -> Result<Option<Loaded>, LoadError> {
-        if self.batch.is_some() || !batches::was_never_synced(&self.path, self.batches_end) {
+    fn broken(&mut self, problem: &str, chain: &Chain) -> Result<Option<Loaded>, LoadError> {
+        if self.batch.is_some() || !batches::was_never_synced(&self.path, self.batches_end, chain) {
             return Err(self.damaged(problem));
         }
         self.offset = self.batches_end;

@@ -32,12 +32,24 @@ pub(super) struct Chain {
     has_strangers: bool,
     id: Option<[u8; 40]>,
     offset: Option<u64>,
+    has_snapshot: bool,
+    has_aux: bool,
 }
 
 impl Chain {
     /// Where the log ends, when the data is what it says.
     pub fn end(&self) -> Option<LogEnd> {
         self.end.filter(|_| !self.has_strangers)
+    }
+
+    /// Whether a node of ours has written last. Its very first base has no field at all, and
+    /// those of others name their server.
+    fn is_ours(&self) -> bool {
+        !self.has_strangers && (self.end.is_some() || (self.has_snapshot && !self.has_aux))
+    }
+
+    pub fn on_snapshot(&mut self) {
+        self.has_snapshot = true;
     }
 
     pub fn on_stranger(&mut self) {
@@ -53,6 +65,7 @@ impl Chain {
 
     /// A snapshot says at which place of which log it was taken.
     pub fn on_aux(&mut self, key: &[u8], value: &[u8]) {
+        self.has_aux = true;
         match key {
             b"repl-id" => self.id = value.try_into().ok(),
             b"repl-offset" => {
@@ -192,7 +205,7 @@ pub(super) fn believe(bytes: &[u8]) -> impl Fn(Step) -> Result<Step, String> {
 
 /// True when the damage behind `offset` is what a crash of the machine leaves of bytes that were
 /// never synced: pages without content, and behind them nothing that vouches for them.
-pub(super) fn was_never_synced(path: &Path, offset: u64) -> bool {
+pub(super) fn was_never_synced(path: &Path, offset: u64, chain: &Chain) -> bool {
     /// More than that never waits for a sync.
     const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
     let mut rest = Vec::new();
@@ -200,10 +213,12 @@ pub(super) fn was_never_synced(path: &Path, offset: u64) -> bool {
         file.seek(SeekFrom::Start(offset))?;
         file.take(UNSYNCED_BYTES_MAX + 1).read_to_end(&mut rest)
     });
-    read.is_ok_and(|bytes| bytes as u64 <= UNSYNCED_BYTES_MAX) && is_hole(&rest, offset)
+    read.is_ok_and(|bytes| bytes as u64 <= UNSYNCED_BYTES_MAX)
+        && is_hole(&rest, offset, chain.is_ours())
 }
 
-fn is_hole(rest: &[u8], offset: u64) -> bool {
+/// `follows_ours`: the files before this one are ours, and nobody else has written since.
+fn is_hole(rest: &[u8], offset: u64, follows_ours: bool) -> bool {
     const PAGE_BYTES: u64 = 4096;
     /// The time of a batch stands before its line, and is written with it.
     const STAMP_BYTES_MAX: usize = 26;
@@ -213,7 +228,7 @@ fn is_hole(rest: &[u8], offset: u64) -> bool {
         Some((at, BatchLine::parse(bytes.get(..=newline)?).ok()?))
     });
     // A file of another server has no such lines, and nothing to tell a lost page by.
-    let mut is_ours = offset > 0 || rest.iter().all(|byte| *byte == 0);
+    let mut is_ours = follows_ours || offset > 0 || rest.iter().all(|byte| *byte == 0);
     let mut damaged = rest.len();
     for (at, line) in lines {
         is_ours = true;

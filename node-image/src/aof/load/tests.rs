@@ -51,9 +51,20 @@ fn written(batches: usize, is_synced: impl Fn(usize) -> bool) -> Written {
 
 /// What a start makes of a file: commands, the log, and where it ends.
 fn load(path: &Path) -> Result<(usize, Vec<u8>, Option<LogEnd>), LoadError> {
+    load_all(&[path])
+}
+
+/// The base with which a node's first set begins.
+fn base(dir: &Path) -> PathBuf {
+    let path = dir.join("base");
+    std::fs::write(&path, [&b"REDIS0010\xff"[..], &[0; 8]].concat()).unwrap();
+    path
+}
+
+fn load_all(paths: &[&Path]) -> Result<(usize, Vec<u8>, Option<LogEnd>), LoadError> {
     let limits = Limits::new(holdfast_store::HashSeed([0; 16]));
     let options = LoadOptions { cut_torn_tail: true, limits };
-    let mut loader = Loader::of(VecDeque::from([path.to_owned()]), options);
+    let mut loader = Loader::of(paths.iter().map(PathBuf::from).collect(), options);
     let (mut commands, mut log) = (0, Vec::new());
     while let Some(loaded) = loader.load_next()? {
         match loaded {
@@ -159,6 +170,16 @@ fn a_batch_with_a_time_is_cut_whichever_of_its_pages_is_lost() {
     }
 }
 
+/// The story: nothing was left in it by which it could be known as ours, and the start was refused.
+#[test]
+fn a_new_increment_that_has_lost_its_first_page_is_ours_by_its_base() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("incr");
+    std::fs::write(&path, [&[0; 4096][..], b"alue\r\n"].concat()).unwrap();
+    assert!(load(&path).is_err());
+    assert_eq!(load_all(&[&base(dir.path()), &path]).unwrap().0, 0);
+}
+
 #[test]
 fn commands_of_another_server_are_loaded_and_end_what_is_known_of_the_log() {
     let mut all = written(3, |_| true);
@@ -183,7 +204,7 @@ fn after_a_torn_crash_everything_synced_is_there_and_of_the_rest_a_beginning() {
     let crashes = std::env::var("HOLDFAST_TORN_CRASHES").map_or(200, |n| n.parse().unwrap());
     let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let path = dir.path().join("incr");
-    let (mut holes, mut lost) = (0, 0);
+    let (base, mut holes, mut lost) = (base(dir.path()), 0, 0);
     for seed in 0..crashes {
         let mut dice = Dice(seed);
         let batches = 1 + dice.roll(200);
@@ -200,7 +221,8 @@ fn after_a_torn_crash_everything_synced_is_there_and_of_the_rest_a_beginning() {
             }
         }
         std::fs::write(&path, &bytes).unwrap();
-        let (commands, log, _) = load(&path).unwrap_or_else(|error| panic!("{seed}: {error}"));
+        let (commands, log, _) =
+            load_all(&[&base, &path]).unwrap_or_else(|error| panic!("{seed}: {error}"));
         assert!((synced..=batches).contains(&commands), "{seed}: {commands} of {synced}");
         assert!(all.log.starts_with(&log), "{seed}");
         lost += batches - commands;
