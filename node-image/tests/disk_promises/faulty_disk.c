@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 /* A descriptor of its own keeps each inode's number from being used again. */
-static struct file { ino_t inode; int fd; off_t synced; int64_t keys; } files[900];
+static struct file { ino_t inode; int fd; off_t synced; int64_t keys; } files[900], *failing;
 static size_t count;
 static struct { int64_t calls, is_met, synced_keys; } *notes;
 static long fault_at, fault_errno;
@@ -69,12 +69,19 @@ static long call(int fd, long number, long a, long b, long c, long d) {
     int writes = number == SYS_write || number == SYS_pwrite64;
     int syncs = number == SYS_fsync || number == SYS_fdatasync;
     long result = -1;
-    if (++notes->calls == fault_at) {
+    if (writes && file && file == failing) {
+        failing = NULL;
+        errno = fault_errno;
+    } else if (++notes->calls == fault_at) {
         notes->is_met = 1;
         if (fault_errno == 0 && writes) syscall(number, a, b, random() % (c + 1), d);
         if (fault_errno == 0) lose_power();
-        /* A write may get some of its bytes out first; a sync that fails loses the dirty pages. */
-        if (writes && c > 1 && random() % 2) syscall(number, a, b, random() % c, d);
+        /* A write may get some of its bytes out: it tells how many, and the next one fails. */
+        if (writes && file && c > 1 && random() % 2) {
+            result = syscall(number, a, b, 1 + random() % (c - 1), d);
+            failing = file;
+        }
+        /* A sync that fails loses the dirty pages. */
         if (syncs && file && now.st_size > file->synced) {
             syscall(SYS_ftruncate, fd, file->synced);
             syscall(SYS_ftruncate, fd, now.st_size);
