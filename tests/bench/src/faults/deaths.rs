@@ -22,6 +22,7 @@ use rustix::process::Signal;
 use crate::Failure;
 use crate::client::{Client, text};
 use crate::episodes::beside;
+use crate::journey::wait;
 use crate::ledger::{self, Verdict};
 use crate::moving::{MOVING, names};
 use crate::nodes::{Cluster, SHARDS};
@@ -239,15 +240,4 @@ fn check(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
         }
         Ok(all == keys.len())
     })
-}
-
-fn wait(what: &str, is_so: impl Fn() -> Result<bool, Failure>) -> Result<(), Failure> {
-    let began = Instant::now();
-    while !is_so()? {
-        if began.elapsed() > PATIENCE {
-            return Err(format!("waited {PATIENCE:?} for {what}").into());
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    Ok(())
 }

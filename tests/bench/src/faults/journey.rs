@@ -71,7 +71,8 @@ fn is_alive(cluster: &Cluster, n: usize) -> bool {
     cluster.servers.get(n).is_some_and(Server::is_alive)
 }
 
-fn wait(what: &str, mut done: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
+/// Asks until it is done; fails with `what` when a step's time is over.
+pub fn wait(what: &str, mut done: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
     let began = Instant::now();
     while !done()? {
         if began.elapsed() > STEP {
