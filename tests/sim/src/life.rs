@@ -138,17 +138,25 @@ fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
     }
     let healed_from = world.now;
     let bound = HEAL_TIMEOUTS_MAX * timeout;
+    // A slow network is not over while a frame that it has delayed holds up its connection.
+    let delays_end = world.network.last_arrival();
     loop {
         world.run_until(world.now + 100)?;
-        let Err(not_whole) = whole(world) else { break };
-        if world.now - healed_from > bound {
-            return Err(format!("C4: not whole {bound} ms after the last fault: {not_whole}"));
+        if let Err(not_whole) = whole(world) {
+            if world.now - healed_from > bound {
+                return Err(format!("C4: not whole {bound} ms after the last fault: {not_whole}"));
+            }
+            continue;
+        }
+        let whole_at = world.now;
+        world.coverage.heal_ms_max = world.coverage.heal_ms_max.max(whole_at - healed_from);
+        // Whole once is not enough: it must stay so, unless the fault was yet to be felt.
+        world.run_until(whole_at + stays_ms)?;
+        let stayed = whole(world);
+        if stayed.is_ok() || whole_at >= delays_end {
+            return stayed.map_err(|not_whole| format!("L1: whole, but not for long: {not_whole}"));
         }
     }
-    world.coverage.heal_ms_max = world.coverage.heal_ms_max.max(world.now - healed_from);
-    // Whole once is not enough: it must stay so.
-    world.run_until(world.now + stays_ms)?;
-    whole(world).map_err(|not_whole| format!("L1: whole, but not for long: {not_whole}"))
 }
 
 /// Introduces the hosts to each other, gives out slots, makes replicas.

@@ -82,6 +82,12 @@ impl Network {
         (0..self.conns.len()).filter(|id| self.get(*id).is_some()).collect()
     }
 
+    /// When the last of the frames that are on their way arrives; 0 without any.
+    pub fn last_arrival(&self) -> u64 {
+        let ways = self.conns.iter().flatten().flat_map(|conn| &conn.in_flight);
+        ways.filter_map(|frames| Some(frames.back()?.0)).max().unwrap_or(0)
+    }
+
     /// Cuts one way.
     pub fn cut(&mut self, from: HostId, to: HostId) {
         self.cut[from] |= 1 << to;
