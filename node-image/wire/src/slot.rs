@@ -207,8 +207,11 @@ impl SlotSet {
     pub fn from_ranges(ranges: &[(u16, u16)]) -> Self {
         let mut set = Self::new();
         for (start, end) in ranges {
-            for slot in *start..=(*end).min(SLOTS - 1) {
-                set.insert(Slot(slot));
+            let (start, end) = (usize::from(*start), usize::from(*end));
+            for (index, word) in set.0.iter_mut().enumerate().take(end / 64 + 1).skip(start / 64) {
+                let below = start.saturating_sub(index * 64);
+                let above = (index * 64 + 63).saturating_sub(end);
+                *word |= (u64::MAX << below) & (u64::MAX >> above);
             }
         }
         set
