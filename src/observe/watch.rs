@@ -86,11 +86,18 @@ impl<K> Shelf<K> {
         keep_newer(by_name, object);
     }
 
-    /// Takes in an event, and gives the clusters that it concerns.
-    fn take_in(&self, event: Event<K>, key_of: impl Fn(&K) -> Option<ClusterKey>) -> Vec<ClusterKey>
+    /// Takes in an event of the watch of one namespace, or of all, and gives the clusters that it
+    /// concerns.
+    fn take_in(
+        &self,
+        event: Event<K>,
+        namespace: Option<&str>,
+        key_of: impl Fn(&K) -> Option<ClusterKey>,
+    ) -> Vec<ClusterKey>
     where
         K: ResourceExt,
     {
+        let is_watched = |key: &ClusterKey| namespace.is_none_or(|name| name == key.namespace);
         let mut held = self.lock();
         match event {
             Event::Apply(object) => {
@@ -109,7 +116,7 @@ impl<K> Shelf<K> {
                 vec![key]
             }
             Event::Init => {
-                held.incoming.clear();
+                held.incoming.retain(|key, _| !is_watched(key));
                 Vec::new()
             }
             Event::InitApply(object) => {
@@ -120,13 +127,14 @@ impl<K> Shelf<K> {
                 Vec::new()
             }
             Event::InitDone => {
-                let before = std::mem::take(&mut held.current);
-                held.current = std::mem::take(&mut held.incoming);
-                let mut keys: Vec<_> = before.into_keys().collect();
-                keys.extend(held.current.keys().cloned());
-                keys.sort();
-                keys.dedup();
-                keys
+                let Held { current, incoming } = &mut *held;
+                let before = current.extract_if(.., |key, _| is_watched(key));
+                let mut keys: BTreeSet<_> = before.map(|(key, _)| key).collect();
+                for (key, listed) in incoming.extract_if(.., |key, _| is_watched(key)) {
+                    keys.insert(key.clone());
+                    current.insert(key, listed);
+                }
+                keys.into_iter().collect()
             }
         }
     }
@@ -301,6 +309,7 @@ impl Watching<'_> {
         let (shelves, wake) = (Arc::clone(self.shelves), self.wake.clone());
         let config = watcher::Config::default().labels(LABEL_CLUSTER);
         let api = self.api::<K>();
+        let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
             let mut events = watch_stream(api, config).default_backoff().boxed();
             while let Some(event) = events.next().await {
@@ -318,7 +327,7 @@ impl Watching<'_> {
                     when_gone(&shelves, &key, object.clone());
                 }
                 let listed = matches!(event, Event::InitDone);
-                for key in shelf(&shelves).take_in(event, by_label) {
+                for key in shelf(&shelves).take_in(event, namespace.as_deref(), by_label) {
                     // The receiver is gone only when the operator ends.
                     let _ = wake.send(key);
                 }
@@ -339,6 +348,7 @@ impl Watching<'_> {
             Some(namespace) => Api::namespaced_with(self.client.clone(), namespace, &resource),
             None => Api::all_with(self.client.clone(), &resource),
         };
+        let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
             let config = watcher::Config::default();
             let mut events = watch_stream(api, config).default_backoff().boxed();
@@ -356,7 +366,7 @@ impl Watching<'_> {
                 };
                 let Some(event) = readable(event, &shelves) else { continue };
                 let listed = matches!(event, Event::InitDone);
-                for key in shelves.clusters.take_in(event, by_name) {
+                for key in shelves.clusters.take_in(event, namespace.as_deref(), by_name) {
                     // The receiver is gone only when the operator ends.
                     let _ = wake.send(key);
                 }
@@ -407,68 +417,4 @@ fn by_name(object: &RedisCluster) -> Option<ClusterKey> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pod(name: &str) -> Pod {
-        let mut pod = Pod::default();
-        pod.metadata.name = Some(name.to_owned());
-        pod.metadata.namespace = Some("db".to_owned());
-        pod.labels_mut().insert(LABEL_CLUSTER.to_owned(), "cache".to_owned());
-        pod
-    }
-
-    fn key() -> ClusterKey {
-        ClusterKey { namespace: "db".into(), name: "cache".into() }
-    }
-
-    fn names(shelf: &Shelf<Pod>) -> Vec<String> {
-        shelf.of(&key()).iter().map(|p| p.name_any()).collect()
-    }
-
-    #[test]
-    fn a_new_list_replaces_the_old_one_only_when_it_is_complete() {
-        let shelf = Shelf::default();
-        shelf.take_in(Event::Apply(pod("a")), by_label);
-        shelf.take_in(Event::Init, by_label);
-        shelf.take_in(Event::InitApply(pod("b")), by_label);
-        assert_eq!(names(&shelf), ["a"]);
-        assert_eq!(shelf.take_in(Event::InitDone, by_label), [key()]);
-        assert_eq!(names(&shelf), ["b"]);
-    }
-
-    #[test]
-    fn a_cluster_that_vanished_while_the_watch_was_broken_is_woken() {
-        let shelf = Shelf::default();
-        shelf.take_in(Event::Apply(pod("a")), by_label);
-        shelf.take_in(Event::Init, by_label);
-        assert_eq!(shelf.take_in(Event::InitDone, by_label), [key()]);
-        assert!(names(&shelf).is_empty());
-    }
-
-    #[test]
-    fn an_old_event_does_not_undo_what_was_just_written() {
-        let versioned = |version: &str| {
-            let mut pod = pod("a");
-            pod.metadata.resource_version = Some(version.to_owned());
-            pod
-        };
-        let shelf = Shelf::default();
-        shelf.put(&key(), versioned("10"));
-        assert!(shelf.take_in(Event::Apply(versioned("9")), by_label).is_empty());
-        // The echo of our own write wakes nobody.
-        assert!(shelf.take_in(Event::Apply(versioned("10")), by_label).is_empty());
-        assert_eq!(shelf.get(&key(), "a").unwrap().resource_version().unwrap(), "10");
-        shelf.take_in(Event::Apply(versioned("11")), by_label);
-        assert_eq!(shelf.get(&key(), "a").unwrap().resource_version().unwrap(), "11");
-    }
-
-    #[test]
-    fn an_object_without_the_label_belongs_to_nobody() {
-        let shelf = Shelf::default();
-        let mut stranger = pod("a");
-        stranger.labels_mut().clear();
-        assert!(shelf.take_in(Event::Apply(stranger), by_label).is_empty());
-        assert!(names(&shelf).is_empty());
-    }
-}
+mod tests;
