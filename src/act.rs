@@ -25,8 +25,9 @@ use futures::stream::{self, StreamExt};
 use crate::api::{Carried, RedisClusterStatus};
 use crate::controller::LeaseError;
 use crate::link::LinkError;
-use crate::metrics::EffectLabels;
+use crate::metrics::{ClusterLabels, EffectLabels};
 use crate::observe::Seen;
+use crate::observe::watch::ClusterKey;
 use crate::plan::{Plan, Step};
 use crate::report::{Outcome, Report};
 use crate::world::World;
@@ -47,6 +48,14 @@ pub enum ActError {
         /// What the API server or the connection said.
         #[source]
         source: Box<::kube::Error>,
+    },
+    /// Kubernetes does not know the kind.
+    #[error("failed to {what}: {add_on} is not installed")]
+    NotInstalled {
+        /// The effect in words.
+        what: String,
+        /// What brings the kind.
+        add_on: &'static str,
     },
     /// The API server did not answer in time.
     #[error("failed to {what}: no answer in time")]
@@ -100,6 +109,7 @@ impl ActError {
                 "no address, or no password for its control port".to_owned()
             }
             Self::NoRandomness { reason, .. } => format!("no random bytes: {reason}"),
+            Self::NotInstalled { add_on, .. } => format!("{add_on} is not installed"),
             Self::NotLeading => self.to_string(),
         }
     }
@@ -208,6 +218,7 @@ pub async fn tell(
 ) -> Result<(), ActError> {
     let mut status = report.status;
     keep_recorded(&mut status, done);
+    count_losses(world, seen, done);
     for event in report.events {
         if let Err(e) = perform(world, seen, &Effect::Publish(event)).await {
             tracing::warn!(error = %e, "An event could not be published.");
@@ -221,6 +232,15 @@ pub async fn tell(
     }
     told.at = Some(Instant::now());
     perform(world, seen, &Effect::Status(Box::new(status))).await
+}
+
+fn count_losses(world: &World, seen: &Seen, done: &[Step]) {
+    let lost = done.iter().map(|step| match step {
+        Step::AddSlots { slots, lost: true, .. } => u64::from(slots.len()),
+        _ => 0,
+    });
+    let ClusterKey { namespace, name } = seen.key.clone();
+    world.metrics.slots_lost.get_or_create(&ClusterLabels { namespace, name }).inc_by(lost.sum());
 }
 
 /// Figures that move (lag, keys, bytes, progress) are told once a second; a condition that turns

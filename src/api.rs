@@ -4,7 +4,7 @@
 
 pub mod conditions;
 mod crd;
-pub(crate) mod quantity;
+pub mod quantity;
 mod rules;
 mod spec;
 mod status;
@@ -44,3 +44,7 @@ pub const ANNOTATION_CHOSEN: &str = "holdfast.dev/chosen-primaries";
 pub const ANNOTATION_REBALANCE: &str = "holdfast.dev/rebalance";
 /// Annotation with the hash of what was applied.
 pub const ANNOTATION_APPLIED: &str = "holdfast.dev/applied";
+/// Annotation of a pod with the engine options that it reads only at its start, as a JSON map.
+pub const ANNOTATION_OPTIONS: &str = "holdfast.dev/options-at-start";
+/// Kubernetes' label with the zone of a machine.
+pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";

@@ -5,10 +5,12 @@
 //!
 //! Not known here: what is done about a cluster.
 
+mod check;
 mod clusters;
 mod lease;
 
-pub use lease::{Leadership, LeaseError, LeaseSettings};
+pub use check::{CheckError, check};
+pub use lease::{Leadership, LeaseError, LeaseSettings, acquire};
 
 use std::net::SocketAddr;
 use std::sync::Arc;

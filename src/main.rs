@@ -1,4 +1,4 @@
-//! Arguments and wiring: `holdfast run | local | node | crd`.
+//! Arguments and wiring: `holdfast run | check | local | node | crd`.
 //!
 //! Not known here: what any of them does.
 
@@ -29,6 +29,8 @@ struct Cli {
 enum Command {
     /// Keeps the RedisClusters of a Kubernetes; finds its API server as kubectl does.
     Run(Box<RunArgs>),
+    /// Tells whether an operator that was given these arguments is at work; what `helm test` runs.
+    Check(Box<RunArgs>),
     /// Serves a small Kubernetes API on loopback, with the operator inside and nodes as processes.
     #[cfg(feature = "local")]
     Local(holdfast::local::LocalArgs),
@@ -87,6 +89,7 @@ struct RunArgs {
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Run(args) => block_on(run(*args)),
+        Command::Check(args) => block_on(check(*args)),
         #[cfg(feature = "local")]
         Command::Local(args) => {
             block_on(async { holdfast::local::run(args).await.map_err(|e| e.to_string()) })
@@ -116,12 +119,24 @@ fn block_on(work: impl Future<Output = Result<(), String>>) -> Result<(), String
         .block_on(work)
 }
 
-async fn run(args: RunArgs) -> Result<(), String> {
+async fn connect(args: RunArgs) -> Result<(kube::Client, Options), String> {
     log::start(args.log_format, &args.log_level)?;
     let client = kube::Client::try_default()
         .await
         .map_err(|e| format!("failed to find the Kubernetes API: {e}"))?;
     let options = options(args, client.default_namespace())?;
+    Ok((client, options))
+}
+
+async fn check(args: RunArgs) -> Result<(), String> {
+    let (client, options) = connect(args).await?;
+    let leader = controller::check(&client, &options).await.map_err(|e| e.to_string())?;
+    println!("RedisClusters can be read, and {leader} leads.");
+    Ok(())
+}
+
+async fn run(args: RunArgs) -> Result<(), String> {
+    let (client, options) = connect(args).await?;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     tokio::spawn(async move {
         match wait_for_signal().await {

@@ -64,6 +64,8 @@ pub struct Metrics {
     pub silent_nodes: Family<ClusterLabels, Gauge>,
     /// Slots of each cluster that have an owner.
     pub slots_assigned: Family<ClusterLabels, Gauge>,
+    /// Slots of each cluster that were handed out empty.
+    pub slots_lost: Family<ClusterLabels, Counter>,
     /// Conditions of each cluster: 1 true, 0 false, -1 unknown.
     pub conditions: Family<ConditionLabels, Gauge>,
     /// Seconds since the Unix epoch when the certificate of each cluster with TLS expires.
@@ -83,6 +85,7 @@ impl Default for Metrics {
             effects: Family::default(),
             silent_nodes: Family::default(),
             slots_assigned: Family::default(),
+            slots_lost: Family::default(),
             conditions: Family::default(),
             certificate_expiry: Family::default(),
             last_success: Family::default(),
@@ -124,6 +127,11 @@ impl Metrics {
             self.slots_assigned.clone(),
         );
         r.register(
+            "slots_lost",
+            "Slots of a cluster that came back empty, since every copy was gone",
+            self.slots_lost.clone(),
+        );
+        r.register(
             "condition",
             "Conditions of a cluster: 1 true, 0 false, -1 unknown",
             self.conditions.clone(),
@@ -156,6 +164,7 @@ impl Metrics {
         self.reconcile_errors.remove(cluster);
         self.silent_nodes.remove(cluster);
         self.slots_assigned.remove(cluster);
+        self.slots_lost.remove(cluster);
         self.certificate_expiry.remove(cluster);
         self.last_success.remove(cluster);
         for condition in ConditionType::ALL {

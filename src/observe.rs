@@ -7,6 +7,7 @@
 //!
 //! Not known here: the wish, and what any fact means.
 
+mod add_ons;
 mod kube;
 mod memory;
 mod nodes;
@@ -83,11 +84,13 @@ pub async fn observe(
     memory: &mut Memory,
 ) -> Result<Option<Seen>, ObserveError> {
     let Some(object) = world.shelves.clusters.get(key, &key.name) else { return Ok(None) };
+    let deleted_at = object.metadata.deletion_timestamp.as_ref();
     let mut observed = Observed {
         at_ms: now_ms(),
         created_at_ms: kube::created_at_ms(&*object),
         carried: Carried::from_status(object.status.as_ref()),
-        deleting: object.metadata.deletion_timestamp.is_some(),
+        deleting: deleted_at.is_some(),
+        deleting_for_ms: deleted_at.map_or(0, |at| now_ms() - at.0.as_millisecond()),
         has_finalizer: object.finalizers().iter().any(|f| f == FINALIZER),
         stateful_sets: kube::stateful_sets(&world.shelves, key, &object),
         pods: kube::pods(&world.shelves, key),
@@ -95,11 +98,12 @@ pub async fn observe(
         objects: kube::objects(&world.shelves, key),
         ..Observed::default()
     };
-    let passwords = kube::secrets(world, key, memory).await?;
+    let passwords = kube::secrets(world, key, &object, memory).await?;
     let control_password = passwords.of(SecretPurpose::Internal);
     observed.objects.extend(passwords.facts);
     references::observe(world, key, &object, memory, &mut observed).await?;
     observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
+    kube::fill_in_zones(world, &mut observed.pods, memory).await;
     if let Some(password) = &control_password {
         nodes::ask_all(world, key, &mut observed.pods, password, memory).await;
     }

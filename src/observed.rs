@@ -28,6 +28,8 @@ pub struct Observed {
     pub carried: Carried,
     /// The object is being deleted.
     pub deleting: bool,
+    /// For about how many milliseconds: the clocks of two machines go into it.
+    pub deleting_for_ms: i64,
     /// The object has the operator's finalizer.
     pub has_finalizer: bool,
     /// StatefulSets of this cluster, ordered by name.
@@ -109,6 +111,10 @@ pub struct PodFact {
     pub machine: String,
     /// Address of the Kubernetes node; empty while it is not known.
     pub machine_ip: String,
+    /// Zone of the Kubernetes node; empty where it has none, or that is not known.
+    pub zone: String,
+    /// Engine options that are read only at a start, as the pod was made for them.
+    pub options: BTreeMap<String, String>,
     /// Label `holdfast.dev/revision`: what the pod was made from.
     pub revision: String,
     /// Label `holdfast.dev/role` as it stands; empty without one. Never believed, only kept right.

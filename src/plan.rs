@@ -49,6 +49,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Slots are on their way, or are about to be.
+    pub(crate) fn moves_slots(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::MigrateSlots { .. }))
+            || self.waiting_on.iter().any(|waiting| waiting.reason == WaitingFor::Migration)
+    }
+
     fn wait(&mut self, reason: WaitingFor, about: &str, message: String) {
         self.waiting_on.push(Waiting { reason, about: about.to_owned(), message });
     }

@@ -1,18 +1,19 @@
 //! What to tell the user: status, conditions and events, as a pure function.
 //!
 //! The same world gives the same report, word for word, so that a world at rest is never written
-//! to. Two things come from the status that stands: when a condition last turned, and figures
-//! that change with every command of a client, which are kept until something else changes.
+//! to. Three things come from the status that stands: when a condition last turned, how an
+//! operation began, and figures that change with every command of a client, which are kept until
+//! something else changes.
 //! Not known here: how a status is written.
 
 mod agreement;
 mod conditions;
 mod events;
+mod in_force;
+mod operation;
 mod phase;
 
 pub use events::EventNote;
-
-use std::fmt::Write as _;
 
 use holdfast_wire::slot::SLOTS;
 use k8s_openapi::jiff::Timestamp;
@@ -20,8 +21,8 @@ use k8s_openapi::jiff::Timestamp;
 use crate::api::conditions::ConditionType;
 use crate::api::quantity;
 use crate::api::{
-    CertificateStatus, Endpoints, LABEL_CLUSTER, LABEL_ROLE, Operation, RedisCluster,
-    RedisClusterStatus, ReplicaStatus, ShardStatus, SlotCounts,
+    CertificateStatus, Endpoints, LABEL_CLUSTER, LABEL_ROLE, RedisCluster, RedisClusterStatus,
+    ReplicaStatus, SecretKey, ShardStatus, SlotCounts,
 };
 use crate::observed::{CertificateFact, Observed};
 use crate::plan::topology::{Leader, Member, Topology};
@@ -80,13 +81,17 @@ pub fn report(
         certificate: certificate(cluster, observed),
         conditions: facts.conditions(&standing.conditions),
         phase: facts.phase(&standing).to_owned(),
-        operation: operation(&facts, plan, outcome),
+        version: facts.version(),
+        users: facts.users(),
+        config: facts.config(),
         ..RedisClusterStatus::default()
     };
     count_shards(cluster, observed, &topology, &mut status);
     describe_revisions(cluster, observed, &mut status);
+    status.operation = operation::operation(&facts, outcome, &standing, &status.target_revision);
     keep_lively_figures(&standing, &mut status);
-    let events = events::events(&standing, &status, outcome);
+    let mut events = events::events(&standing, &status, outcome);
+    events.extend(events::of_deletion(observed, outcome));
     Report { status, events }
 }
 
@@ -102,7 +107,8 @@ const EXTERNAL_MAX: usize = 3;
 fn endpoints(cluster: &ValidatedCluster, topology: &Topology<'_>) -> Endpoints {
     let at = |port: u16| format!("{}.{}.svc:{port}", cluster.name, cluster.namespace);
     let tls = cluster.tls.as_ref();
-    let password = cluster.password();
+    let password =
+        if cluster.is_default_disabled { SecretKey::default() } else { cluster.password() };
     let external = topology.members.values().filter_map(|member| member.state.external.as_ref());
     let external = external.filter(|address| !address.is_empty());
     Endpoints {
@@ -125,7 +131,7 @@ fn volume_size(cluster: &ValidatedCluster, observed: &Observed) -> String {
 }
 
 fn certificate(cluster: &ValidatedCluster, observed: &Observed) -> Option<CertificateStatus> {
-    let secret = cluster.tls.as_ref()?.secret_name.clone();
+    let secret = cluster.tls.as_ref()?.secret(&cluster.name);
     let Some(CertificateFact::Readable { serial, not_after_ms }) = &observed.certificate else {
         return None;
     };
@@ -151,6 +157,9 @@ pub fn report_invalid(object: &RedisCluster, at_ms: i64, errors: &[InvalidSpec])
     let mut status = standing.clone();
     status.observed_generation = generation;
     "Invalid".clone_into(&mut status.phase);
+    let options = texts.iter().filter_map(|text| text.strip_prefix("spec.config."));
+    let pending = status.config.take().unwrap_or_default().pending_restart;
+    status.config = in_force::config_status(pending, options.map(str::to_owned));
     // What was true of the world before is not known to have changed.
     let judged = conditions::merge(&standing.conditions, &[ready], generation, at_ms);
     status.conditions.retain(|old| old.type_ != ConditionType::Ready.as_str());
@@ -239,6 +248,7 @@ fn describe_shard(cluster: &ValidatedCluster, topology: &Topology<'_>, shard: u1
     };
     status.primary.clone_from(&leader.pod.name);
     status.primary_node_id = leader.id.to_string();
+    status.revision.clone_from(&leader.pod.revision);
     status.slot_ranges = slots_text(&leader.slots);
     status.slot_count = i32::from(leader.slots.len());
     status.keys = i64::try_from(leader.state.keys).unwrap_or(i64::MAX);
@@ -262,6 +272,8 @@ fn describe_shard(cluster: &ValidatedCluster, topology: &Topology<'_>, shard: u1
             pod: replica.pod.name.clone(),
             node_id: replica.id.to_string(),
             synced: replica.is_synced(),
+            lag_bytes: i64::try_from(replica.state.lag_bytes).unwrap_or(i64::MAX),
+            zone: replica.pod.zone.clone(),
         })
         .collect();
     status
@@ -280,23 +292,6 @@ fn describe_revisions(
     }
 }
 
-fn operation(facts: &Facts<'_, '_>, plan: &Plan, outcome: &Outcome) -> Option<Operation> {
-    let kind = facts.operation_kind()?;
-    let waited = plan.waiting_on.first().map(|waiting| waiting.to_string());
-    let step = waited.or_else(|| plan.steps.first().map(ToString::to_string));
-    let mut last_error = String::new();
-    if let Some((step, error)) = outcome.failed.first() {
-        let _ = write!(last_error, "failed to {step}: {error}");
-    }
-    Some(Operation {
-        kind: kind.to_owned(),
-        step: step.unwrap_or_default(),
-        progress: facts.progress(),
-        eta: facts.eta(),
-        last_error,
-    })
-}
-
 /// Keys and bytes change with every command: small changes alone are no reason to write.
 fn keep_lively_figures(standing: &RedisClusterStatus, status: &mut RedisClusterStatus) {
     let mut kept = status.clone();
@@ -309,6 +304,11 @@ fn keep_lively_figures(standing: &RedisClusterStatus, status: &mut RedisClusterS
             shard.keys = old.keys;
             shard.used_bytes = old.used_bytes;
         }
+        for (replica, old) in shard.replicas.iter_mut().zip(&old.replicas) {
+            if is_much_the_same(old.lag_bytes, replica.lag_bytes, LAG_GRAIN) {
+                replica.lag_bytes = old.lag_bytes;
+            }
+        }
     }
     if kept == *standing {
         *status = kept;
@@ -317,6 +317,7 @@ fn keep_lively_figures(standing: &RedisClusterStatus, status: &mut RedisClusterS
 
 /// Differences below these are never worth a write of their own.
 const KEYS_GRAIN: i64 = 10_000;
+const LAG_GRAIN: i64 = 1 << 20;
 const BYTES_GRAIN: i64 = 64 << 20;
 
 /// They differ by less than a quarter, so that a cluster that is being filled is written to now

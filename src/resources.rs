@@ -5,12 +5,14 @@
 //! travels as an annotation, so that an object is applied only when its wish has changed.
 //! Not known here: what exists already, and when an object is applied (`plan`).
 
+mod certificate;
 mod config_map;
 mod external;
 mod network_policy;
 mod object;
 mod pod;
 mod pod_disruption_budget;
+mod pod_monitor;
 mod secret;
 mod service;
 mod service_account;
@@ -22,6 +24,7 @@ pub use external::{pod_of as pod_of_external, service_name as external_name};
 pub use object::{Kind, Object, SecretPurpose, is_within};
 pub use pod::{GRACE_SECONDS, revision};
 pub use secret::secret;
+pub use service::nodes_name;
 pub use stateful_set::stateful_set;
 pub use users::{users, users_name, users_text};
 
@@ -72,6 +75,8 @@ pub fn foundations(
         service::clients(cluster),
         config_map::config_map(cluster, cluster_id),
     ];
+    objects.extend(certificate::certificate(cluster));
+    objects.extend(pod_monitor::pod_monitor(cluster));
     objects.extend(network_policy::network_policy(cluster));
     objects.extend(shards.iter().flat_map(|shard| external::of_shard(cluster, *shard)));
     if cluster.budgets {

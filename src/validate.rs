@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::id::ClusterId;
-use k8s_openapi::api::core::v1::Toleration;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -15,33 +14,16 @@ use crate::api::quantity::{self, text_of};
 use crate::api::{
     ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
     ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External, Failback, Image,
-    NoReplica, Persistence, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss, RebalancePolicy,
-    RedisCluster, RedisClusterSpec, SecretKey, Spread, Storage, Tls, User, violated_rules,
+    IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss,
+    RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey, Storage,
+    Tls, Update, User, violated_rules,
 };
 use crate::resources::SecretPurpose;
 
+mod options;
 mod pod_template;
 
-/// Engine options that `spec.config` may hold, sorted; what is not here is either rendered from
-/// a field of its own or would take the node out of the operator's hands.
-const ENGINE_OPTIONS: &[&str] = &[
-    "active-expire-effort",
-    "cluster-allow-reads-when-down",
-    "cluster-require-full-coverage",
-    "hash-max-listpack-entries",
-    "hash-max-listpack-value",
-    "list-max-listpack-size",
-    "loglevel",
-    "maxclients",
-    "maxmemory-policy",
-    "maxmemory-samples",
-    "min-replicas-max-lag",
-    "min-replicas-to-write",
-    "proto-max-bulk-len",
-    "repl-backlog-size",
-    "tcp-keepalive",
-    "timeout",
-];
+pub use options::EngineOptions;
 
 /// What the operator was started with and an object may leave out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,9 +84,11 @@ pub struct ValidatedCluster {
     /// What is written to the volumes.
     pub persistence: Persistence,
     /// Engine options.
-    pub config: BTreeMap<String, String>,
+    pub config: EngineOptions,
     /// Where somebody else keeps the default user's password; `None` when the operator makes it.
     pub default_password: Option<SecretKey>,
+    /// The user `default` is for the nodes alone.
+    pub is_default_disabled: bool,
     /// Users beside `default`.
     pub users: Vec<User>,
     /// Encryption.
@@ -117,20 +101,20 @@ pub struct ValidatedCluster {
     pub external: External,
     /// The namespace from which the operator speaks with nodes; `None` when it is not known.
     pub operator_namespace: Option<String>,
-    /// Labels that a Kubernetes node must have.
-    pub node_selector: BTreeMap<String, String>,
-    /// Taints that are tolerated.
-    pub tolerations: Vec<Toleration>,
-    /// How pods are spread over machines and zones.
-    pub spread: Spread,
-    /// PriorityClass of the pods; `None` for the default one.
-    pub priority_class: Option<String>,
+    /// The DNS domain of this Kubernetes.
+    pub cluster_domain: String,
+    /// The family of the Services' addresses; empty for Kubernetes' choice.
+    pub ip_families: Vec<IpFamily>,
+    /// Where the pods may run.
+    pub scheduling: Scheduling,
+    /// How Prometheus finds the nodes.
+    pub pod_monitor: PodMonitor,
     /// What the pods have beside the node.
     pub pod_template: PodTemplate,
     /// Budgets are wanted.
     pub budgets: bool,
-    /// Bytes that a replica may lag behind at a hand-over.
-    pub max_lag_bytes: u64,
+    /// How pods of an outdated revision are replaced.
+    pub update: Update,
     /// What is asked for by the annotation `holdfast.dev/restart`; empty without one.
     pub restart: String,
     /// The revision for which primaries may hand over; `None` when nobody has to allow it.
@@ -149,8 +133,6 @@ pub struct ValidatedCluster {
     pub tolerance_percent: u8,
     /// A person asks for even shares now.
     pub rebalance_asked: bool,
-    /// What an update does with a primary that has no replica.
-    pub no_replica: NoReplica,
     /// Most migrations at once.
     pub max_concurrent_migrations: usize,
     /// Bytes that a node may give away in a second; `None` for no limit.
@@ -175,7 +157,11 @@ impl ValidatedCluster {
 
     /// Where the default user's password is.
     pub fn password(&self) -> SecretKey {
-        let purpose = SecretPurpose::DefaultUser;
+        let purpose = if self.is_default_disabled {
+            SecretPurpose::Internal
+        } else {
+            SecretPurpose::DefaultUser
+        };
         let own =
             || SecretKey { name: purpose.secret_name(&self.name), key: purpose.key().to_owned() };
         self.default_password.clone().unwrap_or_else(own)
@@ -201,8 +187,7 @@ pub fn validate(
     violated_rules(object, None).for_each(|rule| faults.add(rule.path, rule.message));
     let spec = &object.spec;
     check_counts(spec, &mut faults);
-    let requests = amounts("spec.resources.requests", &spec.resources.requests, &mut faults);
-    let limits = amounts("spec.resources.limits", &spec.resources.limits, &mut faults);
+    let [requests, limits] = resources("spec.resources", &spec.resources, &mut faults);
     let max_memory_bytes =
         spec.max_memory.as_ref().and_then(|wish| max_memory(&text_of(wish), &limits, &mut faults));
     check_users(&spec.auth.users, &mut faults);
@@ -226,21 +211,22 @@ pub fn validate(
         max_memory_bytes,
         storage: spec.storage.clone(),
         persistence: spec.persistence,
-        config: engine_options(&spec.config, &mut faults),
+        config: options::check(&spec.config, &mut faults),
         default_password: spec.auth.default_user.secret_ref.clone(),
+        is_default_disabled: spec.auth.default_user.disabled,
         users: spec.auth.users.clone(),
         tls: spec.tls.clone(),
         tells_names: spec.networking.tells_names(spec.tls.is_some() && defaults.has_dns),
         clients: clients(spec),
         external: spec.networking.external.clone(),
         operator_namespace: defaults.operator_namespace.clone(),
-        node_selector: spec.scheduling.node_selector.clone(),
-        tolerations: spec.scheduling.tolerations.clone(),
-        spread: spec.scheduling.spread,
-        priority_class: spec.scheduling.priority_class_name.clone(),
+        cluster_domain: spec.networking.domain().to_owned(),
+        ip_families: spec.networking.ip_families.clone(),
+        scheduling: spec.scheduling.clone(),
+        pod_monitor: spec.monitoring.pod_monitor.clone(),
         pod_template: spec.pod_template.clone(),
         budgets: spec.pod_disruption_budget.enabled,
-        max_lag_bytes: spec.update.max_lag_bytes,
+        update: spec.update,
         restart: annotation(object, ANNOTATION_RESTART),
         approved: (spec.update.primary == PrimaryUpdate::Supervised)
             .then(|| annotation(object, ANNOTATION_APPROVED)),
@@ -251,7 +237,6 @@ pub fn validate(
         rebalance: spec.rebalance.policy,
         tolerance_percent: spec.rebalance.tolerance_percent,
         rebalance_asked: !annotation(object, ANNOTATION_REBALANCE).is_empty(),
-        no_replica: spec.update.no_replica,
         max_concurrent_migrations: usize::from(spec.rebalance.max_concurrent.max(1)),
         migration_rate: migration_rate(spec, &mut faults),
         node_timeout_ms: spec.failover.node_timeout_ms,
@@ -324,6 +309,19 @@ impl Faults {
     }
 }
 
+/// Requests and limits. Kubernetes makes no pod that asks for more than it may use.
+fn resources(path: &str, wish: &Resources, faults: &mut Faults) -> [BTreeMap<String, String>; 2] {
+    let requests = amounts(&format!("{path}.requests"), &wish.requests, faults);
+    let limits = amounts(&format!("{path}.limits"), &wish.limits, faults);
+    for (resource, request) in &requests {
+        let limit = limits.get(resource).and_then(|limit| quantity::thousandths(limit));
+        if limit.is_some() && quantity::thousandths(request) > limit {
+            faults.add(format!("{path}.requests.{resource}"), "must not be above its limit");
+        }
+    }
+    [requests, limits]
+}
+
 fn amounts(
     path: &str,
     wish: &BTreeMap<String, IntOrString>,
@@ -370,26 +368,6 @@ fn max_memory(wish: &str, limits: &BTreeMap<String, String>, faults: &mut Faults
         return None;
     }
     bytes
-}
-
-fn engine_options(
-    wish: &BTreeMap<String, IntOrString>,
-    faults: &mut Faults,
-) -> BTreeMap<String, String> {
-    let mut options = BTreeMap::new();
-    for (name, value) in wish {
-        let path = format!("spec.config.{name}");
-        let value = text_of(value);
-        if ENGINE_OPTIONS.binary_search(&name.as_str()).is_err() {
-            let known = ENGINE_OPTIONS.join(", ");
-            faults.add(path, format!("is not one of the options that may be set here: {known}"));
-        } else if value.is_empty() || value.chars().any(|c| c.is_control() || c == '"') {
-            faults.add(path, "must be a value on one line without quotes");
-        } else {
-            options.insert(name.clone(), value);
-        }
-    }
-    options
 }
 
 /// Passwords come from Secrets and from nowhere else; what the other rules mean the nodes know.

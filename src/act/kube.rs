@@ -22,8 +22,8 @@ use super::effect::Deleted;
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster};
 use crate::observe::Seen;
-use crate::observe::watch::{ClusterKey, Shelf};
-use crate::resources::{Kind, SecretPurpose, secret};
+use crate::observe::watch::{ClusterKey, Shelf, Shelved};
+use crate::resources::{Kind, Object, SecretPurpose, secret};
 use crate::validate::validate;
 use crate::world::World;
 
@@ -37,13 +37,7 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
     let key = &seen.key;
     let what = || effect.in_prose();
     match effect {
-        Effect::Apply(object) => {
-            let resource = resource(object.kind.api_version(), object.kind.as_str());
-            let applied =
-                apply(world, key, &resource, &object.name, &object.manifest, None, &what).await?;
-            shelve(world, key, object.kind, applied);
-            Ok(())
-        }
+        Effect::Apply(object) => apply_rendered(world, key, object, &what).await,
         Effect::Status(status) => {
             let manifest = serde_json::json!({
                 "apiVersion": RedisCluster::api_version(&()),
@@ -102,22 +96,19 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
     }
 }
 
-fn resource(api_version: &str, kind: &str) -> ApiResource {
-    let version = api_version.parse().unwrap_or_else(|_| GroupVersion::gv("", api_version));
-    let gvk = GroupVersionKind::gvk(&version.group, &version.version, kind);
-    let known = [
-        Kind::ServiceAccount,
-        Kind::Secret,
-        Kind::ConfigMap,
-        Kind::Service,
-        Kind::NetworkPolicy,
-        Kind::PodDisruptionBudget,
-        Kind::StatefulSet,
-    ];
-    let plural = known.into_iter().find(|k| k.as_str() == kind).map(Kind::plural);
-    match plural {
-        Some(plural) => ApiResource::from_gvk_with_plural(&gvk, plural),
-        None => ApiResource::from_gvk(&gvk),
+async fn apply_rendered(
+    world: &World,
+    key: &ClusterKey,
+    object: &Object,
+    what: &impl Fn() -> String,
+) -> Result<(), ActError> {
+    let resource = object.kind.resource();
+    let applied = apply(world, key, &resource, &object.name, &object.manifest, None, what).await;
+    match (applied, object.kind.comes_with()) {
+        (Err(e), Some(add_on)) if code_of(&e) == Some(404) => {
+            Err(ActError::NotInstalled { what: what(), add_on })
+        }
+        (applied, _) => applied.map(|applied| shelve(world, key, object.kind, applied)),
     }
 }
 
@@ -185,6 +176,9 @@ async fn delete(
         Api::namespaced_with(world.client.clone(), &key.namespace, &resource);
     let the_one_seen = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
     let params = DeleteParams::background().preconditions(the_one_seen);
+    if matches!(kind, Deleted::Rendered(kind) if kind.comes_with().is_some()) {
+        world.shelves.note_written(key);
+    }
     match within(what, api.delete(name, &params)).await {
         Ok(_) => Ok(()),
         Err(e) if code_of(&e) == Some(404) => Ok(()),
@@ -224,15 +218,11 @@ fn shelve(world: &World, key: &ClusterKey, kind: Kind, object: DynamicObject) {
         Kind::NetworkPolicy => put(&shelves.network_policies, key, object),
         Kind::PodDisruptionBudget => put(&shelves.budgets, key, object),
         Kind::StatefulSet => put(&shelves.stateful_sets, key, object),
-        Kind::Secret => shelves.note_written_secret(key),
+        Kind::Secret | Kind::Certificate | Kind::PodMonitor => shelves.note_written(key),
     }
 }
 
-fn put<K: ResourceExt + DeserializeOwned>(
-    shelf: &Shelf<K>,
-    key: &ClusterKey,
-    object: DynamicObject,
-) {
+fn put<K: Shelved + DeserializeOwned>(shelf: &Shelf<K>, key: &ClusterKey, object: DynamicObject) {
     // What cannot be read is left to the watch, which says so.
     if let Ok(typed) = object.try_parse::<K>() {
         shelf.put(key, typed);

@@ -11,7 +11,7 @@ pub(crate) fn text_of(value: &IntOrString) -> String {
 }
 
 /// The amount in whole units, rounded up; `None` when the text is no quantity or is negative.
-pub(crate) fn bytes(text: &str) -> Option<u64> {
+pub fn bytes(text: &str) -> Option<u64> {
     let thousandths = thousandths(text)?;
     u64::try_from(thousandths.checked_add(999)? / 1000).ok()
 }

@@ -141,6 +141,67 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         scope: Scope::Spec,
+        cel: "self.auth.defaultUser.disabled == oldSelf.auth.defaultUser.disabled",
+        message: "whether the default user is disabled cannot be changed while the cluster exists",
+        field_path: Some(".auth.defaultUser.disabled"),
+        path: "spec.auth.defaultUser.disabled",
+        holds: |new, old| {
+            let is_off = |object: &RedisCluster| object.spec.auth.default_user.disabled;
+            old.is_none_or(|old| is_off(new) == is_off(old))
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "[self.auth.defaultUser].all(u, !(u.disabled && has(u.secretRef)) && \
+              (!has(u.generate) || u.generate != (u.disabled || has(u.secretRef))))",
+        message: "the default user takes one of generate, secretRef and disabled",
+        field_path: Some(".auth.defaultUser"),
+        path: "spec.auth.defaultUser",
+        holds: |new, _| {
+            let user = &new.spec.auth.default_user;
+            let others = usize::from(user.disabled) + usize::from(user.secret_ref.is_some());
+            others + usize::from(user.generate.unwrap_or(others == 0)) == 1
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.tls) || has(self.tls.secretName) != has(self.tls.issuerRef)",
+        message: "tls takes one of secretName and issuerRef",
+        field_path: Some(".tls"),
+        path: "spec.tls",
+        holds: |new, _| {
+            let tls = new.spec.tls.as_ref();
+            tls.is_none_or(|tls| tls.secret_name.is_some() != tls.issuer_ref.is_some())
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "has(self.networking.ipFamilies) == has(oldSelf.networking.ipFamilies) && \
+              (!has(self.networking.ipFamilies) || \
+              self.networking.ipFamilies == oldSelf.networking.ipFamilies)",
+        message: "the family of addresses cannot be changed while the cluster exists",
+        field_path: Some(".networking.ipFamilies"),
+        path: "spec.networking.ipFamilies",
+        holds: |new, old| {
+            old.is_none_or(|old| new.spec.networking.ip_families == old.spec.networking.ip_families)
+        },
+    },
+    Rule {
+        // Where nodes cannot elect, a crashed primary is back before anybody has replaced it.
+        scope: Scope::Spec,
+        cel: "self.persistence.mode != 'snapshot' || self.shards >= 3 || \
+              self.replicasPerShard == 0",
+        message: "below three shards an old snapshot would overwrite newer replicas; take aof",
+        field_path: Some(".persistence.mode"),
+        path: "spec.persistence.mode",
+        holds: |RedisCluster { spec, .. }, _| {
+            spec.persistence.mode != PersistenceMode::Snapshot
+                || spec.shards >= 3
+                || spec.replicas_per_shard == 0
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
         cel: "!has(self.scaleIn) || !has(self.scaleIn.maxStep) || self.scaleIn.maxStep == 0 || \
               oldSelf.shards - self.shards <= self.scaleIn.maxStep",
         message: "more shards are removed at once than scaleIn.maxStep allows",

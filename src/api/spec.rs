@@ -19,11 +19,13 @@ mod access;
 mod networking;
 mod pod_template;
 mod scheduling;
+mod storage;
 
 pub use access::*;
 pub use networking::*;
 pub use pod_template::*;
 pub use scheduling::*;
+pub use storage::*;
 
 /// What the cluster shall be. Only `shards` is required.
 #[derive(CustomResource, Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
@@ -57,6 +59,7 @@ pub use scheduling::*;
         json_path = ".status.operation.progress"
     ),
     printcolumn(name = "ETA", type_ = "string", priority = 1, json_path = ".status.operation.eta"),
+    printcolumn(name = "Version", type_ = "string", priority = 1, json_path = ".status.version"),
     printcolumn(
         name = "Step",
         type_ = "string",
@@ -93,7 +96,8 @@ pub struct RedisClusterSpec {
     pub persistence: Persistence,
     /// Engine options by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. A
     /// change reaches the nodes within some two minutes, without a restart; the condition
-    /// ConfigApplied tells when. Default: none.
+    /// ConfigApplied tells when. For the few that a node reads only at its start, pods are replaced
+    /// one at a time (`status.config.pendingRestart`). Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub config: BTreeMap<String, IntOrString>,
@@ -112,6 +116,9 @@ pub struct RedisClusterSpec {
     /// What the pods have beside the node: labels, annotations, containers.
     #[serde(default)]
     pub pod_template: PodTemplate,
+    /// How Prometheus finds the nodes.
+    #[serde(default)]
+    pub monitoring: Monitoring,
     /// Protection from voluntary disruptions such as `kubectl drain`.
     #[serde(default)]
     pub pod_disruption_budget: PodDisruptionBudgetSpec,
@@ -199,94 +206,27 @@ pub struct Resources {
 /// How a Kubernetes quantity is written, as its API server demands it of a pod's resources.
 const QUANTITY_PATTERN: &str = r"^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$";
 
-/// A volume for each pod.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
+/// How Prometheus finds the nodes.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-pub struct Storage {
-    /// Size of each volume, for example `20Gi`. It may grow while the cluster is in use, where the
-    /// StorageClass allows it.
-    #[schemars(extend("pattern" = QUANTITY_PATTERN))]
-    pub size: IntOrString,
-    /// StorageClass. It cannot be changed. Default: the cluster's default class.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub storage_class_name: Option<String>,
-    /// What becomes of the volumes of pods that are no longer wanted.
+pub struct Monitoring {
+    /// A PodMonitor of the Prometheus operator for this cluster alone; the chart has one for all.
     #[serde(default)]
-    pub retention: Retention,
+    pub pod_monitor: PodMonitor,
 }
 
-/// What becomes of volumes.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+/// A PodMonitor for the nodes.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-pub struct Retention {
-    /// When the object is deleted: `Retain` or `Delete`. Default `Retain`.
-    #[serde(default = "retain")]
-    pub when_deleted: RetentionPolicy,
-    /// When shards or replicas are removed, after the slots have moved: `Retain` or `Delete`.
-    /// Default `Delete`.
-    #[serde(default = "delete")]
-    pub when_scaled: RetentionPolicy,
-}
-
-impl Default for Retention {
-    fn default() -> Self {
-        Self { when_deleted: retain(), when_scaled: delete() }
-    }
-}
-
-fn retain() -> RetentionPolicy {
-    RetentionPolicy::Retain
-}
-
-fn delete() -> RetentionPolicy {
-    RetentionPolicy::Delete
-}
-
-/// Keep a volume or delete it.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RetentionPolicy {
-    /// The volume stays.
-    Retain,
-    /// The volume is deleted.
-    Delete,
-}
-
-/// What is written to the volume.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct Persistence {
-    /// `none` or `aof` (append-only file; needs storage). Default `none`.
+pub struct PodMonitor {
+    /// Whether there is one. It needs the Prometheus operator's resource definitions. Default
+    /// false.
     #[serde(default)]
-    pub mode: PersistenceMode,
-    /// When the append-only file is forced to disk: `always`, `everysec` or `never` (the kernel
-    /// decides; `no` in redis.conf, which YAML would take for false). Default `everysec`.
-    #[serde(default)]
-    pub fsync: Fsync,
-}
-
-/// What is written to the volume.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
-pub enum PersistenceMode {
-    /// Nothing.
-    #[default]
-    None,
-    /// Every write, in the append-only file.
-    Aof,
-}
-
-/// When the append-only file is forced to disk.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
-pub enum Fsync {
-    /// Before a write is acknowledged.
-    Always,
-    /// Once a second.
-    #[default]
-    Everysec,
-    /// When the kernel wants to; `no` in redis.conf.
-    Never,
+    pub enabled: bool,
+    /// Labels by which a Prometheus selects it. Default: none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16))]
+    pub labels: BTreeMap<String, String>,
 }
 
 /// Protection from voluntary disruptions.
@@ -322,6 +262,11 @@ pub struct Update {
     #[serde(default = "one_mebibyte")]
     #[schemars(range(min = 0, max = 1_073_741_824))]
     pub max_lag_bytes: u64,
+    /// Shards of which a pod is replaced at the same time; 1 to 250. Primaries hand over one after
+    /// the other in any case. Default 1.
+    #[serde(default = "one")]
+    #[schemars(range(min = 1, max = 250))]
+    pub max_parallel_shards: u8,
     /// A primary without a replica: `Block` leaves it as it is, `Proceed` restarts it. Default
     /// `Block`.
     #[serde(default)]
@@ -333,6 +278,7 @@ impl Default for Update {
         Self {
             primary: PrimaryUpdate::Unsupervised,
             max_lag_bytes: one_mebibyte(),
+            max_parallel_shards: one(),
             no_replica: NoReplica::Block,
         }
     }
@@ -426,9 +372,9 @@ pub struct Failover {
     /// `Auto`.
     #[serde(default)]
     pub quorum_loss: QuorumLoss,
-    /// When a Kubernetes node runs half of the primaries or more, as after a failover: `Auto` hands
-    /// some of them over to replicas elsewhere, without losing a write, so that the loss of one
-    /// machine never takes the majority along; `Never` leaves them. Default `Auto`.
+    /// When a Kubernetes node (a zone, where pods run in three) has half of the primaries or more,
+    /// as after a failover: `Auto` hands some of them over to replicas elsewhere, without losing a
+    /// write, so that its loss never takes the majority along; `Never` leaves them. Default `Auto`.
     #[serde(default)]
     pub failback: Failback,
 }

@@ -52,6 +52,8 @@ pub struct RedisClusterStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 16))]
     pub restart: String,
+    /// Version of the nodes' program; several, apart by commas, while they differ.
+    pub version: String,
     /// Highest epoch of the cluster.
     pub current_epoch: i64,
     /// Revision that every pod has; empty while they differ.
@@ -77,6 +79,13 @@ pub struct RedisClusterStatus {
     /// The certificate that nodes show; absent without `spec.tls`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateStatus>,
+    /// The users of `spec.auth.users`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub users: Vec<UserStatus>,
+    /// What of `spec.config` is not in force; absent when nothing waits or was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config: Option<ConfigStatus>,
     /// Conditions with documented reasons; see docs/conditions.md.
     #[schemars(length(max = 32))]
     #[schemars(extend(
@@ -148,6 +157,8 @@ pub struct ShardStatus {
     pub keys: i64,
     /// Bytes of memory that the primary's data set uses.
     pub used_bytes: i64,
+    /// Revision of the primary's pod.
+    pub revision: String,
     /// One word: Ok, NoReplica, Syncing, Failing, Draining, Joining or Down.
     pub health: String,
 }
@@ -162,6 +173,11 @@ pub struct ReplicaStatus {
     pub node_id: String,
     /// True when the link to the primary is up and the full sync is complete.
     pub synced: bool,
+    /// Bytes that it is behind its primary; small changes are not written.
+    pub lag_bytes: i64,
+    /// Zone of its machine; absent where that is not known.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
 }
 
 /// What the operator is at.
@@ -174,10 +190,23 @@ pub struct Operation {
     pub kind: String,
     /// What is being done or waited for, in a sentence.
     pub step: String,
-    /// How far, as `42%`; empty where it is not known.
+    /// When it began, as RFC 3339 writes it.
+    pub started_at: String,
+    /// How far the whole of it is, by slots moved or pods replaced; absent where it is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress_percent: Option<i32>,
+    /// The same for people, as `42%`.
     pub progress: String,
-    /// When the slots that move now will have moved, at the pace so far, as `40s` or `3m`; empty
-    /// where it is not known.
+    /// Slots that it moves in all.
+    pub slots_total: i32,
+    /// Bytes of memory that it moves in all, estimated by the shards' bytes a slot.
+    pub bytes_total: i64,
+    /// The part of these that has moved.
+    pub bytes_moved: i64,
+    /// Seconds until all slots have moved, at the pace so far; absent where it is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eta_seconds: Option<i64>,
+    /// The same for people, as `40s` or `3m`.
     pub eta: String,
     /// Why the last attempt failed; empty when it did not.
     pub last_error: String,
@@ -197,7 +226,7 @@ pub struct Endpoints {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 3), inner(length(max = 300)))]
     pub external: Vec<String>,
-    /// Secret with the default user's password.
+    /// Secret with the default user's password; empty where that user is disabled.
     pub password_secret: String,
     /// The key in it.
     pub password_key: String,
@@ -213,4 +242,26 @@ pub struct CertificateStatus {
     pub serial: String,
     /// When it expires, as RFC 3339 writes it.
     pub not_after: String,
+}
+
+/// A user beside `default`.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct UserStatus {
+    /// Its name.
+    pub name: String,
+    /// Revision of the users, once every node has the wished one; empty until then.
+    pub applied_revision: String,
+}
+
+/// Engine options that are not in force.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ConfigStatus {
+    /// Those that wait for pods to be replaced.
+    #[schemars(length(max = 64))]
+    pub pending_restart: Vec<String>,
+    /// Those that the operator or a node refuses, each with the reason.
+    #[schemars(length(max = 64))]
+    pub rejected: Vec<String>,
 }

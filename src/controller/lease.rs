@@ -111,7 +111,7 @@ pub struct Leadership {
 }
 
 /// Waits until the Lease is ours.
-pub(super) async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
+pub async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
     let api: Api<Lease> = Api::namespaced(client.clone(), &settings.namespace);
     let mut watched = Watched::default();
     let mut holder_told = String::new();

@@ -19,7 +19,10 @@ use tokio::time::timeout;
 use super::watch::{ClusterKey, Shelves};
 use super::{Memory, ObserveError};
 use crate::api::quantity;
-use crate::api::{ANNOTATION_APPLIED, LABEL_REVISION, LABEL_ROLE, LABEL_SHARD, RedisCluster};
+use crate::api::{
+    ANNOTATION_APPLIED, ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ROLE, LABEL_SHARD, LABEL_ZONE,
+    RedisCluster,
+};
 use crate::observed::{
     ContainerFact, EndedContainer, MachineFact, NodeView, ObjectFact, Observed, PodFact,
     StatefulSetFact, VolumeFact,
@@ -36,8 +39,8 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// Longest wait for a Secret, without which nothing goes on.
 pub(super) const SECRET_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Longest wait for a machine, without which only proofs of death wait.
-const MACHINE_DEADLINE: Duration = Duration::from_secs(1);
+/// Longest wait for what a pass can do without, such as a machine.
+pub(super) const BRIEF_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Time after which a Secret is read again.
 const SECRET_AGE_MAX: Duration = Duration::from_mins(1);
@@ -94,6 +97,7 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
     let status = pod.status.as_ref();
     let conditions = status.and_then(|s| s.conditions.as_deref()).unwrap_or_default();
     let containers = status.and_then(|s| s.container_statuses.as_deref()).unwrap_or_default();
+    let options = pod.annotations().get(ANNOTATION_OPTIONS);
     Some(PodFact {
         shard: shard_of(pod)?,
         ordinal,
@@ -101,6 +105,8 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
         ip: status.and_then(|s| s.pod_ip.clone()).unwrap_or_default(),
         machine: pod.spec.as_ref().and_then(|s| s.node_name.clone()).unwrap_or_default(),
         machine_ip: status.and_then(|s| s.host_ip.clone()).unwrap_or_default(),
+        zone: pod.labels().get(LABEL_ZONE).cloned().unwrap_or_default(),
+        options: options.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
         revision: pod.labels().get(LABEL_REVISION).cloned().unwrap_or_default(),
         role_label: pod.labels().get(LABEL_ROLE).cloned().unwrap_or_default(),
         deleting: pod.metadata.deletion_timestamp.is_some(),
@@ -188,7 +194,7 @@ pub(super) fn objects(shelves: &Shelves, key: &ClusterKey) -> Vec<ObjectFact> {
     facts
 }
 
-fn fact<K: ResourceExt + Serialize>(kind: Kind, object: &K) -> ObjectFact {
+pub(super) fn fact<K: ResourceExt + Serialize>(kind: Kind, object: &K) -> ObjectFact {
     ObjectFact {
         kind,
         name: object.name_any(),
@@ -216,11 +222,16 @@ impl Passwords {
 pub(super) async fn secrets(
     world: &World,
     key: &ClusterKey,
+    object: &RedisCluster,
     memory: &mut Memory,
 ) -> Result<Passwords, ObserveError> {
     let api: Api<Secret> = Api::namespaced(world.client.clone(), &key.namespace);
     let mut passwords = Passwords { facts: Vec::new(), values: BTreeMap::new() };
+    let user = &object.spec.auth.default_user;
     for purpose in SecretPurpose::ALL {
+        if purpose == SecretPurpose::DefaultUser && (user.disabled || user.secret_ref.is_some()) {
+            continue;
+        }
         let name = purpose.secret_name(&key.name);
         let secret = match memory.secret(purpose, SECRET_AGE_MAX) {
             Some(secret) => Some(secret),
@@ -272,9 +283,27 @@ pub(super) async fn machines(world: &World, observed: &Observed) -> BTreeMap<Str
     join_all(asked).await.into_iter().flatten().collect()
 }
 
+/// Kubernetes before 1.35 does not tell a pod its zone: then its machine is asked, once.
+pub(super) async fn fill_in_zones(world: &World, pods: &mut [PodFact], memory: &mut Memory) {
+    if !world.node_access {
+        return;
+    }
+    let nodes: Api<Node> = Api::all(world.client.clone());
+    memory.zones.retain(|machine, _| pods.iter().any(|pod| pod.machine == *machine));
+    for pod in pods.iter_mut().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
+        if !memory.zones.contains_key(&pod.machine) {
+            let asked = within(BRIEF_DEADLINE, &pod.machine, nodes.get_opt(&pod.machine));
+            let Ok(node) = asked.await else { return };
+            let zone = node.and_then(|node| node.labels().get(LABEL_ZONE).cloned());
+            memory.zones.insert(pod.machine.clone(), zone.unwrap_or_default());
+        }
+        pod.zone = memory.zones.get(&pod.machine).cloned().unwrap_or_default();
+    }
+}
+
 async fn machine(world: &World, name: &str) -> Result<MachineFact, ObserveError> {
     let nodes: Api<Node> = Api::all(world.client.clone());
-    let node = within(MACHINE_DEADLINE, &format!("Node {name}"), nodes.get_opt(name)).await?;
+    let node = within(BRIEF_DEADLINE, &format!("Node {name}"), nodes.get_opt(name)).await?;
     let taints = node.as_ref().and_then(|n| n.spec.as_ref()).and_then(|s| s.taints.as_ref());
     Ok(MachineFact {
         exists: node.is_some(),

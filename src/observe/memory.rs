@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use holdfast_wire::state::{BootState, NodeState};
 use k8s_openapi::api::core::v1::Secret;
 
+use super::add_ons::AddOns;
 use super::references::SecretFacts;
 use crate::observed::{Incarnation, NodeView, ObjectFact, Observed, PodFact};
 use crate::resources::SecretPurpose;
@@ -66,6 +67,9 @@ pub struct Memory {
     /// What other Secrets of the namespace said; `None` for one that is missing.
     references: BTreeMap<String, (Option<SecretFacts>, Instant)>,
     users: Option<(Option<ObjectFact>, Instant)>,
+    pub(super) add_ons: AddOns,
+    /// The zone of each machine; empty for one without.
+    pub(super) zones: BTreeMap<String, String>,
     late: LateAnswers,
     settling: bool,
 }
@@ -112,7 +116,10 @@ impl Memory {
 
     pub(super) fn keep_secret(&mut self, purpose: SecretPurpose, secret: Option<Secret>) {
         match secret {
-            Some(secret) => self.secrets.insert(purpose, (secret, Instant::now())),
+            Some(mut secret) => {
+                secret.metadata.managed_fields = None;
+                self.secrets.insert(purpose, (secret, Instant::now()))
+            }
             None => self.secrets.remove(&purpose),
         };
     }
@@ -160,7 +167,10 @@ impl Memory {
             self.note_ended_container(pod);
             self.learn_life(pod, now);
             pod.incarnation = self.lives.get(&pod.uid).map(|life| life.incarnation.clone());
+            // A view names every other node, and is of no use once the pod is gone.
+            let view = std::mem::replace(&mut pod.view, NodeView::NotAsked);
             self.seen.insert(pod.uid.clone(), pod.clone());
+            pod.view = view;
         }
         self.forget_settled(observed);
         observed.departed = self.departed(observed);

@@ -57,7 +57,8 @@ pub(super) async fn observe(
     };
     let passwords = passwords_of(&object.spec);
     let mut names: BTreeSet<&str> = passwords.iter().map(|key| key.name.as_str()).collect();
-    names.extend(object.spec.tls.as_ref().map(|tls| tls.secret_name.as_str()));
+    let tls_secret = object.spec.tls.as_ref().map(|tls| tls.secret(&key.name));
+    names.extend(tls_secret.as_deref());
     // What cannot be a name names nothing, and must not keep the operator from everything else.
     names.retain(|name| is_name(name));
     let due = names.iter().filter(|name| !memory.knows_reference(name, AGE_MAX));
@@ -71,12 +72,14 @@ pub(super) async fn observe(
             observed.passwords.insert(reference.clone(), digest.clone());
         }
     }
-    observed.certificate = object.spec.tls.as_ref().map(|tls| {
-        let facts = memory.reference(&tls.secret_name).and_then(|facts| facts.certificate.clone());
-        facts.unwrap_or_else(|| unusable(format!("there is no Secret {}", tls.secret_name)))
+    observed.certificate = tls_secret.map(|name| {
+        let facts = memory.reference(&name).and_then(|facts| facts.certificate.clone());
+        facts.unwrap_or_else(|| unusable(format!("there is no Secret {name}")))
     });
     let name = users_name(&key.name);
-    if world.shelves.take_written_secret(key) || !memory.knows_users(AGE_MAX) {
+    let was_written = world.shelves.take_written(key);
+    observed.objects.extend_from_slice(memory.add_ons.look(world, key, was_written).await);
+    if was_written || !memory.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
         memory.keep_users(secret.as_ref().map(secret_fact));
     }

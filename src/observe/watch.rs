@@ -17,7 +17,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, PersistentVolumeClaim, Pod, PodSpec, Service, ServiceAccount,
+};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject};
@@ -29,7 +31,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 use super::reading;
-use crate::api::{LABEL_CLUSTER, RedisCluster};
+use crate::api::{ANNOTATION_OPTIONS, LABEL_CLUSTER, RedisCluster};
 use crate::validate::InvalidSpec;
 
 /// Which cluster: namespace and name.
@@ -44,6 +46,60 @@ pub struct ClusterKey {
 /// The objects of one kind, by cluster and name.
 pub struct Shelf<K> {
     held: Mutex<Held<K>>,
+}
+
+/// What lies on a shelf. Only what is looked at later is kept: a whole pod takes some 40 kB.
+pub trait Shelved: ResourceExt + Sized {
+    /// Drops what nobody reads of this kind.
+    fn shed(&mut self) {}
+
+    /// The object as it is kept.
+    fn shelved(mut self) -> Arc<Self> {
+        self.meta_mut().managed_fields = None;
+        self.shed();
+        Arc::new(self)
+    }
+}
+
+impl Shelved for RedisCluster {}
+impl Shelved for Service {}
+impl Shelved for ConfigMap {}
+impl Shelved for ServiceAccount {}
+impl Shelved for NetworkPolicy {}
+impl Shelved for PersistentVolumeClaim {}
+
+impl Shelved for PodDisruptionBudget {
+    fn shed(&mut self) {
+        self.status = None;
+    }
+}
+
+impl Shelved for StatefulSet {
+    fn shed(&mut self) {
+        self.spec.iter_mut().for_each(|spec| spec.template.spec = None);
+    }
+}
+
+impl Shelved for Pod {
+    fn shed(&mut self) {
+        let node_name = self.spec.take().and_then(|spec| spec.node_name);
+        self.spec = Some(PodSpec { node_name, ..PodSpec::default() });
+        self.metadata.owner_references = None;
+        self.metadata.annotations = self
+            .metadata
+            .annotations
+            .take()
+            .and_then(|mut all| Some(BTreeMap::from([all.remove_entry(ANNOTATION_OPTIONS)?])));
+        let Some(status) = &mut self.status else { return };
+        if let Some(conditions) = &mut status.conditions {
+            conditions.retain(|condition| condition.type_ == "Ready");
+            conditions.shrink_to_fit();
+        }
+        if let Some(containers) = &mut status.container_statuses {
+            containers.iter_mut().for_each(|container| container.volume_mounts = None);
+            containers.shrink_to_fit();
+        }
+    }
 }
 
 struct Held<K> {
@@ -79,7 +135,7 @@ impl<K> Shelf<K> {
     /// Puts an object here that the API server has just answered with.
     pub fn put(&self, cluster: &ClusterKey, object: K)
     where
-        K: ResourceExt,
+        K: Shelved,
     {
         let mut held = self.lock();
         let by_name = held.current.entry(cluster.clone()).or_default();
@@ -95,7 +151,7 @@ impl<K> Shelf<K> {
         key_of: impl Fn(&K) -> Option<ClusterKey>,
     ) -> Vec<ClusterKey>
     where
-        K: ResourceExt,
+        K: Shelved,
     {
         let is_watched = |key: &ClusterKey| namespace.is_none_or(|name| name == key.namespace);
         let mut held = self.lock();
@@ -122,7 +178,7 @@ impl<K> Shelf<K> {
             Event::InitApply(object) => {
                 if let Some(key) = key_of(&object) {
                     let name = object.name_any();
-                    held.incoming.entry(key).or_default().insert(name, Arc::new(object));
+                    held.incoming.entry(key).or_default().insert(name, object.shelved());
                 }
                 Vec::new()
             }
@@ -147,7 +203,7 @@ impl<K> Shelf<K> {
 /// An event may be older than what we have put here ourselves, or be the echo of it; then it is no
 /// news, and the answer is false. Versions of one resource can be compared as numbers; where they
 /// are none, the last word counts.
-fn keep_newer<K: ResourceExt>(by_name: &mut BTreeMap<String, Arc<K>>, object: K) -> bool {
+fn keep_newer<K: Shelved>(by_name: &mut BTreeMap<String, Arc<K>>, object: K) -> bool {
     let version = |o: &K| o.resource_version().and_then(|v| v.parse::<u64>().ok());
     let name = object.name_any();
     let known = by_name.get(&name).is_some_and(|held| {
@@ -155,7 +211,7 @@ fn keep_newer<K: ResourceExt>(by_name: &mut BTreeMap<String, Arc<K>>, object: K)
         held.uid() == object.uid() && told.is_some() && version(held) >= told
     });
     if !known {
-        by_name.insert(name, Arc::new(object));
+        by_name.insert(name, object.shelved());
     }
     !known
 }
@@ -185,9 +241,12 @@ pub struct Shelves {
     pub budgets: Shelf<PodDisruptionBudget>,
     /// Volume claims of clusters.
     pub volumes: Shelf<PersistentVolumeClaim>,
-    /// Clusters whose Secret with the users was written since it was last read.
-    written_secrets: Mutex<BTreeSet<ClusterKey>>,
+    /// Clusters of which something that is not watched was written since it was last read.
+    written: Mutex<BTreeSet<ClusterKey>>,
 }
+
+/// Objects in one answer to a list: they are all in memory at once, whole.
+const LIST_PAGE: u32 = 25;
 
 /// Pods that are gone and still remembered, per cluster.
 const ENDED_PODS_MAX: usize = 64;
@@ -214,15 +273,15 @@ impl Shelves {
         pods.drain(..surplus);
     }
 
-    /// The operator has written a Secret of this cluster.
-    pub fn note_written_secret(&self, key: &ClusterKey) {
-        let mut written = self.written_secrets.lock().unwrap_or_else(PoisonError::into_inner);
+    /// The operator has written something of this cluster that is not watched.
+    pub fn note_written(&self, key: &ClusterKey) {
+        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         written.insert(key.clone());
     }
 
     /// True when that was noted since this was last asked.
-    pub fn take_written_secret(&self, key: &ClusterKey) -> bool {
-        self.written_secrets.lock().unwrap_or_else(PoisonError::into_inner).remove(key)
+    pub fn take_written(&self, key: &ClusterKey) -> bool {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner).remove(key)
     }
 
     /// Takes the pods of a cluster that have gone since this was last asked.
@@ -289,7 +348,7 @@ impl Watching<'_> {
     ) -> watch::Receiver<bool>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-        K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+        K: Shelved + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         self.objects_then(tasks, shelf, |_, _, _| ())
     }
@@ -303,18 +362,18 @@ impl Watching<'_> {
     ) -> watch::Receiver<bool>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-        K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+        K: Shelved + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (complete, is_complete) = watch::channel(false);
         let (shelves, wake) = (Arc::clone(self.shelves), self.wake.clone());
-        let config = watcher::Config::default().labels(LABEL_CLUSTER);
+        let config = watcher::Config::default().page_size(LIST_PAGE).labels(LABEL_CLUSTER);
         let api = self.api::<K>();
         let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
             let mut events = watch_stream(api, config).default_backoff().boxed();
             while let Some(event) = events.next().await {
                 let event = match event {
-                    Ok(event) => event.modify(|o| o.managed_fields_mut().clear()),
+                    Ok(event) => event,
                     Err(e) => {
                         let kind = K::kind(&());
                         tracing::warn!(%kind, error = %e, "A watch broke and is started anew.");
@@ -350,7 +409,7 @@ impl Watching<'_> {
         };
         let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
-            let config = watcher::Config::default();
+            let config = watcher::Config::default().page_size(LIST_PAGE);
             let mut events = watch_stream(api, config).default_backoff().boxed();
             while let Some(event) = events.next().await {
                 let event = match event {
@@ -389,8 +448,7 @@ fn readable(event: Event<DynamicObject>, shelves: &Shelves) -> Option<Event<Redi
                 return None;
             }
         };
-        let mut object = reading.object;
-        object.managed_fields_mut().clear();
+        let object = reading.object;
         shelves.note_fault(by_name(&object)?, reading.fault);
         Some(object)
     };

@@ -90,14 +90,14 @@ fn choose_leaders<'t, 'a>(context: &'t Context<'a>) -> BTreeMap<u16, &'t Member<
         let chosen = owner.or_else(|| {
             members.iter().copied().filter(|member| member.is_serving_primary()).min_by_key(
                 |member| {
-                    let machine = member.pod.machine.as_str();
+                    let machine = context.place_of(member.pod);
                     let led = led_by_machine.get(machine).copied().unwrap_or_default();
                     (led, member.pod.ordinal)
                 },
             )
         });
         if let Some(member) = chosen {
-            *led_by_machine.entry(&member.pod.machine).or_default() += 1;
+            *led_by_machine.entry(context.place_of(member.pod)).or_default() += 1;
             leaders.insert(shard, member);
         }
     }

@@ -21,6 +21,8 @@ pub(super) struct Context<'a> {
     pub(super) shards: BTreeSet<u16>,
     /// What every pod shall be made from.
     pub(super) revision: String,
+    /// Every pod's zone is known, and there are enough for a majority without any one of them.
+    has_zones: bool,
 }
 
 impl<'a> Context<'a> {
@@ -31,7 +33,14 @@ impl<'a> Context<'a> {
         let topology = Topology::new(&cluster.name, &cluster_id.to_string(), observed);
         let shards = shards_to_keep(cluster.shards, &topology);
         let revision = revision(cluster, cluster_id);
-        Some(Self { cluster, observed, cluster_id, topology, shards, revision })
+        let zones: BTreeSet<&str> = observed.pods.iter().map(|pod| pod.zone.as_str()).collect();
+        let has_zones = zones.len() >= 3 && !zones.contains("");
+        Some(Self { cluster, observed, cluster_id, topology, shards, revision, has_zones })
+    }
+
+    /// What would fail together with this pod: its zone, or its machine.
+    pub(super) fn place_of(&self, pod: &'a PodFact) -> &'a str {
+        if self.has_zones { &pod.zone } else { &pod.machine }
     }
 
     /// Pods that a shard has when nothing is being scaled.
@@ -140,7 +149,7 @@ impl<'a> Context<'a> {
             Some((WaitingFor::Deletion, "its pod is on its way out"))
         } else if self.is_fenced(replica.pod) {
             Some((WaitingFor::Fenced, "it is fenced"))
-        } else if !replica.is_synced() || state.lag_bytes > self.cluster.max_lag_bytes {
+        } else if !replica.is_synced() || state.lag_bytes > self.cluster.update.max_lag_bytes {
             Some((WaitingFor::Sync, "it is not in sync"))
         } else if state.owes_file {
             // As a primary it would let writers wait, or refuse them.

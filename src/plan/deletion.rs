@@ -11,6 +11,10 @@ use crate::api::DeletionPolicy;
 use crate::observed::Observed;
 use crate::validate::ValidatedCluster;
 
+/// Pods of a machine that is off never end. After so long the claims are deleted all the same, and
+/// the object is let go: Kubernetes removes each volume when nothing uses it any more.
+const PATIENCE_MS: i64 = 5 * 60_000;
+
 /// True when the cluster goes; false when it is to be kept alive in spite of the deletion.
 pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut Plan) -> bool {
     if cluster.deletion_policy == DeletionPolicy::Protect && observed.has_finalizer {
@@ -29,7 +33,8 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
         let (name, uid) = (set.name.clone(), set.uid.clone());
         plan.steps.push(Step::DeleteStatefulSet { name, uid });
     }
-    if !observed.stateful_sets.is_empty() || !observed.pods.is_empty() {
+    let is_overdue = observed.deleting_for_ms >= PATIENCE_MS;
+    if !observed.stateful_sets.is_empty() || !(observed.pods.is_empty() || is_overdue) {
         let message = "volumes are deleted when the pods are gone".to_owned();
         plan.wait(WaitingFor::Deletion, &cluster.name, message);
         return true;
@@ -38,7 +43,7 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
         let (name, uid) = (volume.name.clone(), volume.uid.clone());
         plan.steps.push(Step::DeleteVolume { name, uid });
     }
-    if observed.volumes.is_empty() {
+    if observed.volumes.iter().all(|volume| is_overdue && volume.deleting) {
         plan.steps.push(Step::RemoveFinalizer);
     } else {
         let message = "the volumes are on their way out".to_owned();

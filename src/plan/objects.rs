@@ -38,7 +38,9 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
         _ => {}
     }
     for purpose in SecretPurpose::ALL {
-        if purpose == SecretPurpose::DefaultUser && context.cluster.default_password.is_some() {
+        let cluster = context.cluster;
+        let is_elsewhere = cluster.default_password.is_some() || cluster.is_default_disabled;
+        if purpose == SecretPurpose::DefaultUser && is_elsewhere {
             continue;
         }
         let name = purpose.secret_name(&context.cluster.name);
@@ -116,7 +118,10 @@ fn prune(context: &Context<'_>, wished: &[Object], plan: &mut Plan) {
         let is_wished =
             wished.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
         let may_go = match fact.kind {
-            Kind::PodDisruptionBudget | Kind::NetworkPolicy => true,
+            Kind::PodDisruptionBudget
+            | Kind::NetworkPolicy
+            | Kind::Certificate
+            | Kind::PodMonitor => true,
             // A pod that leads may stay for a while although it shall go.
             Kind::Service => pod_of_external(&fact.name).is_some_and(|name| {
                 let is_wished = context.cluster.external.kind != ExternalKind::None;

@@ -1,5 +1,6 @@
 //! Pods of an outdated revision are replaced: replicas first, then hand-over, the old primary
-//! last; one pod at a time, and only while everything else is whole (S1, S2).
+//! last; one pod of each of `maxParallelShards` shards at a time, and only while everything else is
+//! whole (S1, S2).
 //!
 //! Two exceptions, since a reverted mistake must heal without a hand. A pod whose node cannot even
 //! start may always be replaced: there is nothing to lose. One that is only held up by what runs
@@ -15,6 +16,8 @@ use super::{Context, Plan};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::observed::{CertificateFact, PodFact};
 use crate::resources::shard_name;
+
+const OUTDATED: &str = "its revision is outdated";
 
 pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     let (fenced, outdated): (Vec<_>, Vec<_>) = context
@@ -41,9 +44,7 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(WaitingFor::Secret, &context.cluster.name, message);
         return;
     }
-    let slots_move = plan.steps.iter().any(|step| matches!(step, Step::MigrateSlots { .. }))
-        || plan.waiting_on.iter().any(|waiting| waiting.reason == WaitingFor::Migration);
-    if slots_move {
+    if plan.moves_slots() {
         let message = "pods are replaced when no slots move".to_owned();
         plan.wait(WaitingFor::Update, &context.cluster.name, message);
         return;
@@ -55,9 +56,21 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     let is_any_held_up = outdated.iter().any(|pod| pod.is_held_up);
     let first = outdated.iter().copied().filter(|pod| pod.is_held_up == is_any_held_up);
     let first: Vec<_> = first.collect();
+    let mut room = context.cluster.update.max_parallel_shards.max(1);
     for shard in context.shards.iter().copied() {
-        let of_shard: Vec<_> = first.iter().copied().filter(|pod| pod.shard == shard).collect();
-        if !of_shard.is_empty() && replace_one(context, shard, &of_shard, plan) {
+        let Leader::Member(leader) = context.topology.leader(shard) else { continue };
+        let of_shard = first.iter().filter(|pod| pod.shard == shard);
+        let is_replica = |pod: &PodFact| pod.uid != leader.pod.uid;
+        match of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal)) {
+            Some(pod) if is_replica(pod) => {
+                plan.steps.push(delete(pod, OUTDATED));
+                room -= 1;
+            }
+            // One primary at a time: two elections at once would spoil each other.
+            Some(_) if replace_primary(context, leader, plan) => return,
+            _ => {}
+        }
+        if room == 0 {
             return;
         }
     }
@@ -121,16 +134,9 @@ fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
     None
 }
 
-/// Replaces one pod of a shard, or hands over; false when the shard is blocked.
-fn replace_one(context: &Context<'_>, shard: u16, outdated: &[&PodFact], plan: &mut Plan) -> bool {
-    let Leader::Member(leader) = context.topology.leader(shard) else { return false };
-    let why = "its revision is outdated";
-    let replica =
-        outdated.iter().filter(|pod| pod.uid != leader.pod.uid).max_by_key(|pod| pod.ordinal);
-    if let Some(pod) = replica {
-        plan.steps.push(delete(pod, why));
-        return true;
-    }
+/// Hands over, or replaces a primary that cannot; false when the shard is blocked.
+fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) -> bool {
+    let shard = leader.pod.shard;
     if context.cluster.approved.as_ref().is_some_and(|revision| *revision != context.revision) {
         let message = format!(
             "the primary hands over when the annotation {ANNOTATION_APPROVED} is {}",
@@ -158,8 +164,8 @@ fn replace_one(context: &Context<'_>, shard: u16, outdated: &[&PodFact], plan: &
         plan.wait(reason, &shard_name(&context.cluster.name, shard), message);
         return reason != WaitingFor::Fenced;
     }
-    if context.cluster.no_replica == NoReplica::Proceed {
-        plan.steps.push(delete(leader.pod, why));
+    if context.cluster.update.no_replica == NoReplica::Proceed {
+        plan.steps.push(delete(leader.pod, OUTDATED));
         return true;
     }
     let message = "the primary has no replica to hand over to; spec.update.noReplica Proceed \

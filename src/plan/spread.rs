@@ -11,7 +11,8 @@
 //!
 //! It happens only when nothing else is to be done, one at a time, and each hand-over brings the
 //! end nearer. Where a person chose the primary (`wished_primary.rs`), it stays.
-//! Not known here: zones, which are not observed.
+//! Where pods run in three zones or more, all this is said of zones.
+//! Not known here: why a pod runs where it does.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
         .collect();
     let mut led: BTreeMap<&str, usize> = BTreeMap::new();
     for leader in &leaders {
-        *led.entry(&leader.pod.machine).or_default() += 1;
+        *led.entry(context.place_of(leader.pod)).or_default() += 1;
     }
     // Fewer than three cannot elect in any case.
     let is_crowded = |count: usize| leaders.len() >= 3 && count * 2 >= leaders.len();
@@ -65,13 +66,15 @@ fn relieve<'t, 'a>(
     let mut next = 0;
     while let Some(machine) = reached.get(next).copied() {
         next += 1;
-        for leader in leaders.iter().copied().filter(|leader| leader.pod.machine == machine) {
+        for leader in
+            leaders.iter().copied().filter(|leader| context.place_of(leader.pod) == machine)
+        {
             if context.cluster.chosen_primaries.contains(&leader.pod.name) {
                 continue;
             }
             let heirs = context.topology.replicas_of(leader.id);
             for heir in heirs.filter(|heir| context.could_lead(heir)) {
-                let there = heir.pod.machine.as_str();
+                let there = context.place_of(heir.pod);
                 if count(there) + 1 < count(crowded) {
                     return Some((leader, heir));
                 }

@@ -67,6 +67,10 @@ async fn on_this_machine(
         let why = format!("{name} speaks TLS only: use redis-cli --tls with its certificates");
         return Err(PluginError::Order(why));
     }
+    if cluster.spec.auth.default_user.disabled {
+        let why = format!("{name} has no default user: use redis-cli -c -h {ip} --user NAME");
+        return Err(PluginError::Order(why));
+    }
     let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
     let endpoints = endpoints.ok_or_else(|| {
         PluginError::Order(format!("{name} tells no password yet; see kubectl holdfast status"))

@@ -110,11 +110,11 @@ pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> Str
     }
     text += &conditions(status, verbose, colours);
     if let Some(endpoints) = &status.endpoints {
-        let _ = writeln!(
-            text,
-            "Clients: {}, password in Secret {} (key {})",
-            endpoints.service, endpoints.password_secret, endpoints.password_key
-        );
+        let login = match endpoints.password_secret.as_str() {
+            "" => "as a user of spec.auth.users".to_owned(),
+            secret => format!("password in Secret {secret} (key {})", endpoints.password_key),
+        };
+        let _ = writeln!(text, "Clients: {}, {login}", endpoints.service);
         if !endpoints.external.is_empty() {
             let _ = writeln!(text, "Clients outside: {}", endpoints.external.join(", "));
         }

@@ -49,7 +49,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         let matters = |waiting: &&Waiting| waiting.reason != WaitingFor::ExternalAddress;
         let difference = first_difference(cluster, observed, topology)
             .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
-            .or_else(|| outcome.failed.first().map(|(step, _)| format!("failed to {step}")))
+            .or_else(|| {
+                outcome.failed.first().map(|(step, why)| format!("failed to {step}: {why}"))
+            })
             .or_else(|| plan.steps.first().map(|step| format!("next: {step}")));
         Self { cluster, observed, plan, topology, formed, difference }
     }
@@ -220,7 +222,9 @@ impl<'f, 'a> Facts<'f, 'a> {
 
     fn no_redundancy(&self) -> Judgement {
         if self.cluster.replicas_per_shard == 0 {
-            yes("NoReplicasWished", "a primary that is lost has no replica to take its place")
+            let message = "a primary that is lost has no replica to take its place; to drain a \
+                           machine, set spec.replicasPerShard to 1 for the while";
+            yes("NoReplicasWished", message)
         } else {
             no("ReplicasWished", "every primary shall have replicas")
         }
@@ -275,6 +279,10 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 
     fn config_applied(&self) -> Judgement {
+        let pending = self.pending_restart().join(", ");
+        if !pending.is_empty() {
+            return (false, "RestartPending", format!("pods are replaced for {pending}"));
+        }
         let recorded = self.observed.carried.cluster_id.as_deref();
         let cluster_id = recorded.and_then(|id| id.parse().ok());
         let text = configuration(self.cluster, cluster_id.unwrap_or(self.cluster.new_cluster_id));

@@ -5,6 +5,7 @@
 use super::Outcome;
 use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
+use crate::observed::Observed;
 use crate::plan::{FailoverMode, Step, slots_text};
 
 /// One event.
@@ -37,6 +38,14 @@ pub(super) fn events(
     events.extend(of_conditions(standing, status));
     events.dedup();
     events
+}
+
+/// The object was let go before its volumes had gone.
+pub(super) fn of_deletion(observed: &Observed, outcome: &Outcome) -> Option<EventNote> {
+    let is_let_go = observed.deleting && outcome.done.contains(&Step::RemoveFinalizer);
+    let left = observed.volumes.iter().find(|volume| is_let_go && volume.deleting)?;
+    let text = format!("volume claim {} is still in use; it goes when its pod does", left.name);
+    Some(note(true, "DeletionTimedOut", text))
 }
 
 fn of_step(step: &Step) -> Option<EventNote> {
@@ -108,7 +117,9 @@ fn of_conditions(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> 
         }
         let holds = condition.status == "True";
         let is = |kind: ConditionType| condition.type_ == kind.as_str();
-        let is_alarm = is(ConditionType::DataLossRisk) || is(ConditionType::UpdateBlocked);
+        let is_alarm = is(ConditionType::DataLossRisk)
+            || is(ConditionType::UpdateBlocked)
+            || is(ConditionType::NoRedundancy);
         if is_alarm && holds {
             events.push(note(true, &condition.reason, condition.message.clone()));
         } else if is(ConditionType::Ready) && condition.reason == "InvalidSpec" {

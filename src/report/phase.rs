@@ -1,8 +1,6 @@
-//! What the operator is at: `status.phase`, one word for people, and how far the operation is.
+//! What the operator is at: `status.phase`, one word for people, and the kind of operation.
 //!
 //! Not known here: what each condition says (`conditions.rs`).
-
-use holdfast_wire::state::MigrationState;
 
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use crate::api::RedisClusterStatus;
@@ -98,35 +96,5 @@ impl Facts<'_, '_> {
         } else {
             "Repair"
         })
-    }
-
-    fn running_moves(&self) -> Vec<&MigrationState> {
-        let jobs = self.topology.members.values().flat_map(|member| &member.state.migrations);
-        jobs.filter(|job| job.outgoing && job.state == "running").collect()
-    }
-
-    /// How long the running moves will take, at the pace so far: the last of them counts.
-    pub(super) fn eta(&self) -> String {
-        let left_ms = |job: &&MigrationState| {
-            let left = job.keys_total.saturating_sub(job.keys_moved);
-            job.running_ms.saturating_mul(left).checked_div(job.keys_moved)
-        };
-        match self.running_moves().iter().filter_map(left_ms).max() {
-            // What changes with every look would be written with every look.
-            Some(left_ms) if left_ms <= 60_000 => format!("{}s", (left_ms / 10_000 + 1) * 10),
-            Some(left_ms) => format!("{}m", left_ms.div_ceil(60_000)),
-            None => String::new(),
-        }
-    }
-
-    /// How far the running moves are, by keys.
-    pub(super) fn progress(&self) -> String {
-        let running = self.running_moves();
-        let total: u64 = running.iter().map(|job| job.keys_total).sum();
-        let moved: u64 = running.iter().map(|job| job.keys_moved.min(job.keys_total)).sum();
-        match (moved * 100).checked_div(total) {
-            Some(percent) => format!("{percent}%"),
-            None => String::new(),
-        }
     }
 }

@@ -59,6 +59,8 @@ fn pod(ordinal: u16, state: NodeState) -> PodFact {
         uid: format!("uid-{ordinal}"),
         ip: state.address.clone(),
         machine: "machine".into(),
+        zone: String::new(),
+        options: [].into(),
         machine_ip: "192.168.0.1".into(),
         revision: "r".into(),
         role_label: String::new(),

@@ -74,7 +74,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     if let Some(bytes) = cluster.max_memory_bytes {
         line("maxmemory", &bytes.to_string());
     }
-    for (name, value) in &cluster.config {
+    for (name, value) in &cluster.config.live {
         line(name, &format!("\"{value}\""));
     }
     text
@@ -120,8 +120,12 @@ pub(super) fn at_start(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Str
     line("masterauth-file", "/etc/holdfast-secrets/default-user/password");
     line("users-file", "/etc/holdfast-secrets/users/users.acl");
     line("control-password-file", "/etc/holdfast-secrets/internal/control-password");
-    line("save", "\"\"");
+    let saves = cluster.persistence.mode == PersistenceMode::Snapshot;
+    line("save", if saves { "3600 1 300 100 60 10000" } else { "\"\"" });
     let appends = cluster.persistence.mode == PersistenceMode::Aof;
     line("appendonly", if appends { "yes" } else { "no" });
+    for (name, value) in &cluster.config.at_start {
+        line(name, value);
+    }
     text
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{EXTERNAL_PORT, Kind, Object, common_labels, metadata, pod_name, selector_labels};
+use super::{EXTERNAL_PORT, Object, common_labels, metadata, pod_name, selector_labels};
 use crate::api::ExternalKind;
 use crate::validate::ValidatedCluster;
 
@@ -67,5 +67,5 @@ fn service(cluster: &ValidatedCluster, pod: &str) -> Object {
             }],
         },
     });
-    Object::new(Kind::Service, name, manifest)
+    super::service::of_family(cluster, name, manifest)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kube::core::{ApiResource, GroupVersionKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -25,6 +26,10 @@ pub enum Kind {
     PodDisruptionBudget,
     /// `apps/v1` StatefulSet.
     StatefulSet,
+    /// `cert-manager.io/v1` Certificate.
+    Certificate,
+    /// `monitoring.coreos.com/v1` PodMonitor.
+    PodMonitor,
 }
 
 impl Kind {
@@ -35,6 +40,8 @@ impl Kind {
             Self::NetworkPolicy => "networking.k8s.io/v1",
             Self::PodDisruptionBudget => "policy/v1",
             Self::StatefulSet => "apps/v1",
+            Self::Certificate => "cert-manager.io/v1",
+            Self::PodMonitor => "monitoring.coreos.com/v1",
         }
     }
 
@@ -48,7 +55,25 @@ impl Kind {
             Self::NetworkPolicy => "NetworkPolicy",
             Self::PodDisruptionBudget => "PodDisruptionBudget",
             Self::StatefulSet => "StatefulSet",
+            Self::Certificate => "Certificate",
+            Self::PodMonitor => "PodMonitor",
         }
+    }
+
+    /// What must be installed for Kubernetes to know this kind; `None` for its own.
+    pub fn comes_with(self) -> Option<&'static str> {
+        match self {
+            Self::Certificate => Some("cert-manager"),
+            Self::PodMonitor => Some("the Prometheus operator"),
+            _ => None,
+        }
+    }
+
+    /// The kind as a client asks for it.
+    pub fn resource(self) -> ApiResource {
+        let (group, version) = self.api_version().split_once('/').unwrap_or(("", "v1"));
+        let gvk = GroupVersionKind::gvk(group, version, self.as_str());
+        ApiResource::from_gvk_with_plural(&gvk, self.plural())
     }
 
     /// The plural in a path of the API.
@@ -61,6 +86,8 @@ impl Kind {
             Self::NetworkPolicy => "networkpolicies",
             Self::PodDisruptionBudget => "poddisruptionbudgets",
             Self::StatefulSet => "statefulsets",
+            Self::Certificate => "certificates",
+            Self::PodMonitor => "podmonitors",
         }
     }
 }

@@ -4,6 +4,8 @@
 //! that only a new process picks up, the configuration's text included; pods of an older
 //! revision are replaced by the planner, one at a time.
 
+use std::collections::BTreeMap;
+
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
@@ -12,7 +14,7 @@ use super::{
     ADMIN_PORT, BUS_PORT, CONTROL_PORT, SecretPurpose, client_ports, common_labels, config_map,
     selector_labels, service, service_account, stateful_set, users, with_shard,
 };
-use crate::api::{LABEL_REVISION, PullPolicy, Sidecar, Spreading};
+use crate::api::{ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ZONE, PullPolicy, Sidecar, Spreading};
 use crate::validate::ValidatedCluster;
 
 /// How long a pod that is deleted has to hand over and end, before the kubelet kills it.
@@ -33,6 +35,10 @@ pub fn revision(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     if !added.labels.is_empty() || !added.annotations.is_empty() {
         parts.push(json!([added.labels, added.annotations]));
     }
+    let placed = &cluster.scheduling;
+    if placed.affinity.is_some() || !placed.topology_spread_constraints.is_empty() {
+        parts.push(json!([placed.affinity, placed.topology_spread_constraints]));
+    }
     hash(&json!(parts))
 }
 
@@ -43,11 +49,26 @@ pub(super) fn template(cluster: &ValidatedCluster, cluster_id: ClusterId, shard:
     if let Some(all) = labels.as_object_mut() {
         all.extend(cluster.pod_template.labels.iter().map(|(k, v)| (k.clone(), json!(v))));
     }
-    let mut metadata = json!({ "labels": labels });
-    if !cluster.pod_template.annotations.is_empty() {
-        metadata["annotations"] = json!(cluster.pod_template.annotations);
-    }
+    let metadata = json!({"labels": labels, "annotations": annotations(cluster)});
     json!({"metadata": metadata, "spec": spec(cluster, Some(shard))})
+}
+
+/// A mesh's proxy accepts connections in the name of a dead node, and hides by that what failure
+/// detection goes by: the bus and the control port pass it by.
+fn annotations(cluster: &ValidatedCluster) -> BTreeMap<&str, String> {
+    let (inbound, outbound) = (format!("{BUS_PORT},{CONTROL_PORT}"), BUS_PORT.to_string());
+    let mut all = BTreeMap::from([
+        ("traffic.sidecar.istio.io/excludeInboundPorts", inbound.clone()),
+        ("traffic.sidecar.istio.io/excludeOutboundPorts", outbound.clone()),
+        ("config.linkerd.io/skip-inbound-ports", inbound),
+        ("config.linkerd.io/skip-outbound-ports", outbound),
+    ]);
+    if !cluster.config.at_start.is_empty() {
+        all.insert(ANNOTATION_OPTIONS, json!(cluster.config.at_start).to_string());
+    }
+    let wished = cluster.pod_template.annotations.iter();
+    all.extend(wished.map(|(name, value)| (name.as_str(), value.clone())));
+    all
 }
 
 fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
@@ -73,13 +94,13 @@ fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
     if !pull_secrets.is_empty() {
         fields.insert("imagePullSecrets".to_owned(), json!(pull_secrets));
     }
-    if !cluster.node_selector.is_empty() {
-        fields.insert("nodeSelector".to_owned(), json!(cluster.node_selector));
+    if !cluster.scheduling.node_selector.is_empty() {
+        fields.insert("nodeSelector".to_owned(), json!(cluster.scheduling.node_selector));
     }
-    if !cluster.tolerations.is_empty() {
-        fields.insert("tolerations".to_owned(), json!(cluster.tolerations));
+    if !cluster.scheduling.tolerations.is_empty() {
+        fields.insert("tolerations".to_owned(), json!(cluster.scheduling.tolerations));
     }
-    if let Some(class) = &cluster.priority_class {
+    if let Some(class) = &cluster.scheduling.priority_class_name {
         fields.insert("priorityClassName".to_owned(), json!(class));
     }
     if let Some(shard) = shard {
@@ -90,13 +111,15 @@ fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
 }
 
 const MACHINE: &str = "kubernetes.io/hostname";
-const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// A shard's pods on different machines and in different zones: what fails then takes one copy.
 fn apart_within_shard(cluster: &ValidatedCluster, shard: u16) -> Value {
     let selector = json!({"matchLabels": with_shard(selector_labels(cluster), shard)});
     let term = |key: &str| json!({"labelSelector": selector, "topologyKey": key});
-    let places = [(MACHINE, cluster.spread.node, 100), (ZONE, cluster.spread.zone, 50)];
+    let places = [
+        (MACHINE, cluster.scheduling.spread.node, 100),
+        (LABEL_ZONE, cluster.scheduling.spread.zone, 50),
+    ];
     let required: Vec<Value> = places
         .iter()
         .filter(|(_, wish, _)| *wish == Spreading::Required)
@@ -107,24 +130,31 @@ fn apart_within_shard(cluster: &ValidatedCluster, shard: u16) -> Value {
         .filter(|(_, wish, _)| *wish == Spreading::Preferred)
         .map(|(key, _, weight)| json!({"weight": weight, "podAffinityTerm": term(key)}))
         .collect();
-    let mut apart = serde_json::Map::new();
-    for (when, terms) in [("required", required), ("preferred", preferred)] {
+    let mut affinity = json!(cluster.scheduling.affinity);
+    for (when, mut terms) in [("required", required), ("preferred", preferred)] {
         if !terms.is_empty() {
-            apart.insert(format!("{when}DuringSchedulingIgnoredDuringExecution"), json!(terms));
+            let field = format!("{when}DuringSchedulingIgnoredDuringExecution");
+            let wished = &mut affinity["podAntiAffinity"][field];
+            terms.extend(wished.as_array().into_iter().flatten().cloned());
+            *wished = json!(terms);
         }
     }
-    json!({ "podAntiAffinity": apart })
+    affinity
 }
 
 /// The cluster's pods evenly over machines: none holds most of the primaries. Not over zones: the
 /// scheduler would pass over every machine that has no zone, and spread nothing there.
 fn spread_evenly(cluster: &ValidatedCluster) -> Value {
-    json!([{
-        "maxSkew": 1,
-        "topologyKey": MACHINE,
-        "whenUnsatisfiable": "ScheduleAnyway",
-        "labelSelector": {"matchLabels": selector_labels(cluster)},
-    }])
+    let wished = cluster.scheduling.topology_spread_constraints.iter();
+    let mut all: Vec<Value> = wished.map(|constraint| json!(constraint)).collect();
+    if all.is_empty() {
+        let when = "ScheduleAnyway";
+        all.push(json!({"maxSkew": 1, "topologyKey": MACHINE, "whenUnsatisfiable": when}));
+    }
+    for constraint in all.iter_mut().filter(|constraint| constraint["labelSelector"].is_null()) {
+        constraint["labelSelector"] = json!({"matchLabels": selector_labels(cluster)});
+    }
+    json!(all)
 }
 
 /// The node, and whatever runs beside it.
@@ -171,8 +201,9 @@ fn container(cluster: &ValidatedCluster) -> Value {
     let port = |(name, port)| json!({"name": name, "containerPort": port, "protocol": "TCP"});
     let ports: Vec<Value> = ports.into_iter().map(port).collect();
     let hostname = format!(
-        "$(POD_NAME).{}.$(POD_NAMESPACE).svc.cluster.local",
-        service::nodes_name(&cluster.name)
+        "$(POD_NAME).{}.$(POD_NAMESPACE).svc.{}",
+        service::nodes_name(&cluster.name),
+        cluster.cluster_domain
     );
     json!({
         "name": "node",
@@ -255,7 +286,7 @@ fn volumes(cluster: &ValidatedCluster) -> Value {
         }}),
     ];
     if let Some(tls) = &cluster.tls {
-        let secret = json!({"secretName": tls.secret_name, "defaultMode": 0o440});
+        let secret = json!({"secretName": tls.secret(&cluster.name), "defaultMode": 0o440});
         volumes.push(json!({"name": "tls", "secret": secret}));
     }
     if cluster.storage.is_none() {

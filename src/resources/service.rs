@@ -8,8 +8,9 @@ use super::{
 };
 use crate::validate::ValidatedCluster;
 
-/// Name of the headless Service, the domain of the nodes' names.
-pub(super) fn nodes_name(cluster: &str) -> String {
+/// Name of the headless Service, the domain of the nodes' names, and of what else is about
+/// all nodes.
+pub fn nodes_name(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
@@ -33,7 +34,7 @@ pub(super) fn nodes(cluster: &ValidatedCluster) -> Object {
             "ports": ports,
         },
     });
-    Object::new(Kind::Service, name, manifest)
+    of_family(cluster, name, manifest)
 }
 
 /// One address to begin with: any ready node tells a client about all others.
@@ -48,5 +49,13 @@ pub(super) fn clients(cluster: &ValidatedCluster) -> Object {
             "ports": ports,
         },
     });
-    Object::new(Kind::Service, cluster.name.clone(), manifest)
+    of_family(cluster, cluster.name.clone(), manifest)
+}
+
+/// Completes a Service by the wished family of addresses.
+pub(super) fn of_family(cluster: &ValidatedCluster, name: String, mut manifest: Value) -> Object {
+    if !cluster.ip_families.is_empty() {
+        manifest["spec"]["ipFamilies"] = json!(cluster.ip_families);
+    }
+    Object::new(Kind::Service, name, manifest)
 }

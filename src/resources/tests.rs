@@ -325,3 +325,31 @@ fn copies_of_a_shard_are_kept_apart_as_much_as_is_wished() {
     assert_eq!(places(strict.clone(), "required"), [machine]);
     assert_eq!(places(strict, "preferred"), [zone]);
 }
+
+#[test]
+fn a_wished_affinity_counts_beside_the_one_that_keeps_a_shard_apart() {
+    let when = "requiredDuringSchedulingIgnoredDuringExecution";
+    let set = stateful_set_of(json!({"shards": 1, "scheduling": {
+        "spread": {"node": "Required"},
+        "affinity": {"podAntiAffinity": {when: [{"topologyKey": "rack"}]}},
+        "topologySpreadConstraints": [
+            {"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"},
+        ],
+    }}));
+    let pod = &set["spec"]["template"]["spec"];
+    let terms = &pod["affinity"]["podAntiAffinity"][when];
+    assert_eq!([0, 1].map(|at| &terms[at]["topologyKey"]), ["kubernetes.io/hostname", "rack"]);
+    let counted = &pod["topologySpreadConstraints"][0]["labelSelector"]["matchLabels"];
+    assert_eq!(counted[LABEL_CLUSTER], "cache");
+}
+
+#[test]
+fn the_certificate_is_for_the_names_that_the_nodes_announce() {
+    let spec = json!({"shards": 1, "tls": {"issuerRef": {"name": "ca"}},
+        "networking": {"clusterDomain": "k8s.example"}});
+    let asked = certificate::certificate(&cluster(spec.clone())).unwrap().manifest;
+    assert_eq!(asked["spec"]["dnsNames"][0], "*.cache-nodes.shop.svc.k8s.example");
+    let set = stateful_set_of(spec).to_string();
+    assert!(set.contains("$(POD_NAME).cache-nodes.$(POD_NAMESPACE).svc.k8s.example"));
+    assert!(set.contains(&format!("\"secretName\":{}", asked["spec"]["secretName"])));
+}

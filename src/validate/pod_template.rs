@@ -3,7 +3,7 @@
 //! The API server refuses a whole StatefulSet for one bad label in it, and with it every other
 //! edit: so it is found here, and named. Not known here: how pods are made.
 
-use super::{Faults, amounts};
+use super::{Faults, resources};
 use crate::api::PodTemplate;
 
 /// Annotations that would change what the node's own container may do.
@@ -37,8 +37,7 @@ pub(super) fn check(wish: &PodTemplate, faults: &mut Faults) {
             let why = "a variable's name has letters, digits, - _ and ., and begins with no digit";
             faults.add(format!("{path}.env.{name}"), why);
         }
-        amounts(&format!("{path}.resources.requests"), &sidecar.resources.requests, faults);
-        amounts(&format!("{path}.resources.limits"), &sidecar.resources.limits, faults);
+        resources(&format!("{path}.resources"), &sidecar.resources, faults);
     }
 }
 

@@ -111,8 +111,3 @@ fn with_volumes_lost_slots_wait_for_a_person() {
     let cluster = validate(&object(spec), &defaults()).unwrap();
     assert_eq!(cluster.data_loss_policy, DataLossPolicy::Block);
 }
-
-#[test]
-fn the_table_of_options_is_sorted_so_that_it_can_be_searched() {
-    assert!(ENGINE_OPTIONS.is_sorted());
-}

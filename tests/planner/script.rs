@@ -114,6 +114,10 @@ fn perform(world: &mut World, command: &str) -> String {
         }
         "elections" => world.elections = rest == "on",
         "machines" => world.machines = rest.parse().unwrap(),
+        "zones" => {
+            let zones = rest.split(' ').enumerate();
+            world.zones = zones.map(|(at, zone)| (format!("machine-{at}"), zone.into())).collect();
+        }
         "restart-operator" => world.restart_operator(),
         // An operator of another version, with the node image of that tag.
         "new-operator" => {

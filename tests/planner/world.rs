@@ -10,11 +10,12 @@ mod look;
 mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use holdfast::api::{Carried, RedisCluster};
 use holdfast::observed::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
 use holdfast::resources::pod_name;
-use holdfast::validate::{Defaults, ValidatedCluster, validate};
+use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, validate};
 use holdfast_wire::id::NodeId;
 use serde_json::{Value, json};
 
@@ -30,6 +31,7 @@ pub(crate) struct Set {
     pub(crate) replicas: u16,
     pub(crate) hash: String,
     pub(crate) revision: String,
+    pub(crate) template: Rc<Value>,
     /// Size of its volumes; empty without.
     pub(crate) volume_size: String,
     pub(crate) deleting: bool,
@@ -44,6 +46,8 @@ pub(crate) struct Pod {
     pub(crate) ip: String,
     pub(crate) machine: String,
     pub(crate) revision: String,
+    /// What it was made from.
+    pub(crate) template: Rc<Value>,
     pub(crate) role_label: String,
     pub(crate) created_at_ms: i64,
     pub(crate) container: ContainerFact,
@@ -73,6 +77,8 @@ pub(crate) struct World {
     /// Number of the object that was made last under the cluster's name; what is made later has a
     /// higher one.
     pub(crate) object: u64,
+    /// Objects of that name before it; its uid goes by this.
+    forerunners: u64,
     pub(crate) spec: Value,
     pub(crate) now_ms: i64,
     pub(crate) carried: Carried,
@@ -95,6 +101,8 @@ pub(crate) struct World {
     /// The nodes elect by themselves where they have a majority.
     pub(crate) elections: bool,
     pub(crate) machines: u16,
+    /// The zone of each machine that has one.
+    pub(crate) zones: BTreeMap<String, String>,
     /// Tag of the node image that the operator comes with.
     pub(crate) operators_tag: String,
     /// Processes whose pod objects are gone already, with the ticks until SIGTERM reaches them.
@@ -109,6 +117,7 @@ impl World {
     pub(crate) fn new(spec: Value) -> Self {
         Self {
             object: 0,
+            forerunners: 0,
             spec,
             now_ms: 1_000_000,
             carried: Carried::default(),
@@ -126,6 +135,7 @@ impl World {
             memory: Memory::default(),
             elections: true,
             machines: 3,
+            zones: BTreeMap::new(),
             operators_tag: "1".into(),
             lingering: Vec::new(),
             violations: Vec::new(),
@@ -140,7 +150,7 @@ impl World {
             "kind": "RedisCluster",
             "metadata": {
                 "name": "cache", "namespace": "shop", "generation": 1,
-                "uid": format!("{:08x}-8f0e-4a63-9d2f-2f4a3c5b6d7e", 0x1f6e_7a1c + self.object),
+                "uid": format!("{:08x}-8f0e-4a63-9d2f-2f4a3c5b6d7e", 0x1f6e_7a1c + self.forerunners),
                 "annotations": self.annotations,
             },
             "spec": self.spec,
@@ -154,13 +164,17 @@ impl World {
     }
 
     pub(crate) fn cluster(&self) -> ValidatedCluster {
+        self.validated().unwrap()
+    }
+
+    pub(crate) fn validated(&self) -> Result<ValidatedCluster, Vec<InvalidSpec>> {
         let defaults = Defaults {
             node_repository: "holdfast/node".into(),
             node_tag: self.operators_tag.clone(),
             operator_namespace: None,
             has_dns: true,
         };
-        validate(&self.object(), &defaults).unwrap()
+        validate(&self.object(), &defaults)
     }
 
     fn fresh(&mut self) -> u64 {
@@ -254,15 +268,9 @@ impl World {
     }
 
     fn make_pods(&mut self) {
-        let wanted: Vec<(u16, u16, String, String)> = self
-            .sets
-            .values()
-            .flat_map(|set| {
-                let (revision, size) = (&set.revision, &set.volume_size);
-                (0..set.replicas).map(|o| (set.shard, o, revision.clone(), size.clone()))
-            })
-            .collect();
-        for (shard, ordinal, revision, size) in wanted {
+        let sets: Vec<Set> = self.sets.values().cloned().collect();
+        for (set, ordinal) in sets.iter().flat_map(|set| (0..set.replicas).map(move |o| (set, o))) {
+            let shard = set.shard;
             let name = pod_name("cache", shard, ordinal);
             if self.pods.contains_key(&name) {
                 continue;
@@ -270,7 +278,7 @@ impl World {
             let number = self.fresh();
             let volume = format!("data-{name}");
             if self.has_storage() && !self.volumes.contains_key(&volume) {
-                self.volume_sizes.insert(volume.clone(), size);
+                self.volume_sizes.insert(volume.clone(), set.volume_size.clone());
                 self.volumes.insert(volume, (format!("volume-{number}"), None));
             }
             let machine = (shard + ordinal) % self.machines;
@@ -280,7 +288,8 @@ impl World {
                 ordinal,
                 ip: format!("10.0.{}.{}", number / 250, number % 250 + 1),
                 machine: format!("machine-{machine}"),
-                revision,
+                revision: set.revision.clone(),
+                template: Rc::clone(&set.template),
                 role_label: String::new(),
                 created_at_ms: self.now_ms,
                 container: ContainerFact::default(),
@@ -302,6 +311,11 @@ impl World {
                 continue;
             }
             if self.machines_gone.contains(&pod.machine) {
+                continue;
+            }
+            let image = pod.template["spec"]["containers"][0]["image"].as_str().unwrap();
+            if image.ends_with(":missing") {
+                self.pods.get_mut(&name).unwrap().container.waiting_reason = "ErrImagePull".into();
                 continue;
             }
             self.start_container(&name);
@@ -394,6 +408,7 @@ impl World {
         (self.has_finalizer, self.deleting) = (false, false);
         self.memory = Memory::default();
         self.object = self.fresh();
+        self.forerunners += 1;
     }
 
     /// A person deletes a claim and its pod.

@@ -93,3 +93,24 @@ fn the_default_users_password_stays_where_it_is() {
         violated(of("mine"), None).is_empty() && violated(of("mine"), Some(of("mine"))).is_empty()
     );
 }
+
+#[test]
+fn a_password_and_a_certificate_come_from_one_place() {
+    let user = |user| violated(json!({"shards": 1, "auth": {"defaultUser": user}}), None).len();
+    assert_eq!([json!({"generate": true}), json!({"disabled": true})].map(user), [0, 0]);
+    let both = json!({"disabled": true, "secretRef": {"name": "a"}});
+    assert_eq!([json!({"generate": false}), both].map(user), [1, 1]);
+    let tls = |tls| violated(json!({"shards": 1, "tls": tls}), None).len();
+    let both = json!({"secretName": "a", "issuerRef": {"name": "a"}});
+    assert_eq!([json!({"issuerRef": {"name": "a"}}), json!({}), both].map(tls), [0, 1, 1]);
+}
+
+#[test]
+fn snapshots_are_for_clusters_that_elect_or_have_no_replica_to_overwrite() {
+    let faults = |(shards, replicas)| {
+        let spec = json!({"shards": shards, "replicasPerShard": replicas,
+            "storage": {"size": "1Gi"}, "persistence": {"mode": "snapshot"}});
+        violated(spec, None).len()
+    };
+    assert_eq!([(3, 1), (2, 0), (2, 1)].map(faults), [0, 0, 1]);
+}

@@ -30,6 +30,13 @@ pub struct Auth {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct DefaultUser {
+    /// The operator makes a password. Default: true unless `secretRef` or `disabled` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generate: Option<bool>,
+    /// True: only `users` are for clients. No password of `default` is given out; the nodes keep
+    /// one for each other. It cannot be changed while the cluster exists. Default false.
+    #[serde(default)]
+    pub disabled: bool,
     /// Where its password is. When it changes there, the nodes accept both the new and the former
     /// one for five minutes. The place itself cannot be changed while the cluster exists. Default:
     /// `<name>-default-user`, made by the operator, key `password`.
@@ -81,9 +88,16 @@ pub struct Tls {
     /// Secret of this namespace with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it.
     /// Nodes show the certificate to clients and to each other, so it must be good for both ends
     /// and for the names `*.<name>-nodes.<namespace>.svc.cluster.local` and
-    /// `<name>.<namespace>.svc`. A renewed one is taken over without a restart.
+    /// `<name>.<namespace>.svc`. A renewed one is taken over without a restart. Either this or
+    /// `issuerRef`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
-    pub secret_name: String,
+    pub secret_name: Option<String>,
+    /// An issuer of cert-manager that also fills in `ca.crt`, such as a CA issuer. The operator
+    /// asks it for a Certificate with the right names, into the Secret `<name>-tls`. Either this or
+    /// `secretName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer_ref: Option<IssuerRef>,
     /// Whether clients show a certificate of `ca.crt`: `Required`, `Optional` or `None`. Default
     /// `Optional`.
     #[serde(default)]
@@ -96,6 +110,30 @@ pub struct Tls {
     /// false.
     #[serde(default)]
     pub plaintext_port: bool,
+}
+
+impl Tls {
+    /// The Secret with the certificate, for a cluster of this name.
+    pub fn secret(&self, cluster: &str) -> String {
+        self.secret_name.clone().unwrap_or_else(|| format!("{cluster}-tls"))
+    }
+}
+
+/// An issuer of cert-manager.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct IssuerRef {
+    /// Its name.
+    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
+    pub name: String,
+    /// Its kind, such as `ClusterIssuer`. Default `Issuer`, of this namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub kind: Option<String>,
+    /// Its API group. Default `cert-manager.io`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub group: Option<String>,
 }
 
 /// Whether clients show a certificate.

@@ -8,6 +8,9 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// What DNS takes as a name.
+const DOMAIN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+
 /// How the nodes are reached.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -19,6 +22,16 @@ pub struct Networking {
     /// `spec.tls`, else `ip`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint_type: Option<EndpointType>,
+    /// The DNS domain of this Kubernetes, in which the pods' names end. A change replaces every
+    /// pod, one at a time. Default `cluster.local`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), regex(pattern = DOMAIN))]
+    pub cluster_domain: Option<String>,
+    /// The family of the Services' addresses and of those behind the pods' names: `[IPv4]` or
+    /// `[IPv6]`. It cannot be changed while the cluster exists. Default: this Kubernetes' first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 1))]
+    pub ip_families: Vec<IpFamily>,
     /// Who may connect to the pods, where the cluster's network enforces NetworkPolicies.
     #[serde(default)]
     pub network_policy: NetworkPolicySpec,
@@ -28,7 +41,21 @@ pub struct Networking {
     pub external: External,
 }
 
+/// A family of addresses.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IpFamily {
+    /// Version 4.
+    IPv4,
+    /// Version 6.
+    IPv6,
+}
+
 impl Networking {
+    /// The DNS domain of this Kubernetes.
+    pub fn domain(&self) -> &str {
+        self.cluster_domain.as_deref().unwrap_or("cluster.local")
+    }
+
     /// Whether clients are led by names; `by_default` where nothing is wished for.
     pub fn tells_names(&self, by_default: bool) -> bool {
         self.endpoint_type.map_or(by_default, |wish| wish == EndpointType::Hostname)
@@ -56,7 +83,7 @@ pub struct External {
     /// Where clients look for the nodes by names: they are told `<pod>.<domain>` in the place of an
     /// address, for which you keep the DNS records and the certificate's names. Default: addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 200), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    #[schemars(length(max = 200), regex(pattern = DOMAIN))]
     pub domain: Option<String>,
     /// Annotations of the Services; `{pod}` in a value stands for the name of the pod, for example
     /// `external-dns.alpha.kubernetes.io/hostname: "{pod}.redis.example.com"`.

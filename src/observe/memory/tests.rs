@@ -21,6 +21,8 @@ fn pod(uid: &str, container: &str, state: Option<NodeState>) -> PodFact {
         uid: uid.into(),
         ip: "10.0.0.1".into(),
         machine: "node1".into(),
+        zone: String::new(),
+        options: [].into(),
         machine_ip: "192.168.0.1".into(),
         revision: String::new(),
         role_label: String::new(),

@@ -1,5 +1,7 @@
 //! Carrying out a step in the model, and noting every broken promise.
 
+use std::rc::Rc;
+
 use holdfast::plan::{Address, FailoverMode, Proof, Step};
 use holdfast::resources::{Kind, Object, SecretPurpose};
 use holdfast_wire::id::NodeId;
@@ -125,7 +127,8 @@ impl World {
         let spec = &object.manifest["spec"];
         let labels = &spec["template"]["metadata"]["labels"];
         let claim = &spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"];
-        let size = claim.as_str().unwrap_or_default().to_owned();
+        let size =
+            claim.as_i64().map_or(claim.as_str().unwrap_or("").to_owned(), |n| n.to_string());
         let uid = format!("set-{}", self.fresh());
         let set = self.sets.entry(object.name.clone()).or_insert(Set {
             uid,
@@ -133,6 +136,7 @@ impl World {
             replicas: 0,
             hash: String::new(),
             revision: String::new(),
+            template: Rc::default(),
             volume_size: size.clone(),
             deleting: false,
         });
@@ -142,6 +146,7 @@ impl World {
             self.violations.push(text);
         }
         set.replicas = spec["replicas"].as_u64().unwrap() as u16;
+        set.template = Rc::new(spec["template"].clone());
         set.hash.clone_from(&object.hash);
         labels["holdfast.dev/revision"].as_str().unwrap().clone_into(&mut set.revision);
     }

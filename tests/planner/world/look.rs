@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast::api::SecretKey;
+use holdfast::api::{ANNOTATION_OPTIONS, SecretKey, quantity};
 use holdfast::observed::*;
 use holdfast::resources::Kind;
 use holdfast_wire::id::NodeId;
@@ -29,6 +29,7 @@ impl World {
             created_at_ms: self.object as i64,
             carried: self.carried.clone(),
             deleting: self.deleting,
+            deleting_for_ms: 0,
             has_finalizer: self.has_finalizer,
             stateful_sets: self.set_facts(),
             pods: names.iter().map(|name| self.pod_fact(name)).collect(),
@@ -90,6 +91,7 @@ impl World {
                 for_ms: self.memory.silent_since_ms.get(&pod.uid).map_or(0, |at| for_ms(*at)),
             },
         };
+        let options = pod.template["metadata"]["annotations"][ANNOTATION_OPTIONS].as_str();
         PodFact {
             name: name.to_owned(),
             shard: pod.shard,
@@ -98,6 +100,8 @@ impl World {
             ip: pod.ip.clone(),
             machine: pod.machine.clone(),
             machine_ip: format!("ip-of-{}", pod.machine),
+            zone: self.zones.get(&pod.machine).cloned().unwrap_or_default(),
+            options: options.map(|text| serde_json::from_str(text).unwrap()).unwrap_or_default(),
             revision: pod.revision.clone(),
             role_label: pod.role_label.clone(),
             deleting: pod.deleting,
@@ -231,15 +235,14 @@ impl World {
             let mut numbers = name.rsplit('-').map(|part| part.parse().unwrap());
             let ordinal = numbers.next().unwrap();
             let shard = numbers.next().unwrap();
-            let gibibytes: u64 =
-                self.volume_sizes[name].strip_suffix("Gi").unwrap().parse().unwrap();
+            let bytes = quantity::bytes(&self.volume_sizes[name]).unwrap();
             VolumeFact {
                 name: name.clone(),
                 shard,
                 ordinal,
                 uid: uid.clone(),
-                requested_bytes: gibibytes << 30,
-                capacity_bytes: gibibytes << 30,
+                requested_bytes: bytes,
+                capacity_bytes: bytes,
                 waits_for_restart: false,
                 deleting: false,
                 created_at_ms: uid.strip_prefix("volume-").unwrap().parse().unwrap(),

@@ -1,0 +1,56 @@
+//! Is an operator at work? Asked from outside, with its rights.
+//!
+//! Not known here: how any cluster is.
+
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::api::ListParams;
+use kube::{Api, Client};
+use tokio::time::{Instant, sleep};
+
+use super::{Namespaces, Options};
+use crate::api::RedisCluster;
+
+/// Why no operator is at work.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    /// The definition or a right is missing.
+    #[error("failed to list RedisClusters; is the definition installed, and the Role? {0}")]
+    List(Box<kube::Error>),
+    /// The API server does not tell of the Lease.
+    #[error("failed to read the Lease: {0}")]
+    Lease(Box<kube::Error>),
+    /// No operator runs, or none reaches the API server.
+    #[error("failed to find a leader: nobody renews Lease {0}; see the operator's log")]
+    NoLeader(String),
+}
+
+/// Lists the clusters, sees the Lease renewed, and names its holder. It waits for at most twice the
+/// Lease's duration, in which a dead leader is replaced.
+pub async fn check(client: &Client, options: &Options) -> Result<String, CheckError> {
+    let apis: Vec<Api<RedisCluster>> = match &options.namespaces {
+        Namespaces::All => vec![Api::all(client.clone())],
+        Namespaces::These(names) => {
+            names.iter().map(|name| Api::namespaced(client.clone(), name)).collect()
+        }
+    };
+    for api in apis {
+        let listed = api.list_metadata(&ListParams::default().limit(1)).await;
+        listed.map_err(|e| CheckError::List(Box::new(e)))?;
+    }
+    let settings = &options.lease;
+    let leases: Api<Lease> = Api::namespaced(client.clone(), &settings.namespace);
+    let read = async || match leases.get_opt(&settings.name).await {
+        Ok(lease) => Ok(lease.and_then(|lease| lease.spec).unwrap_or_default()),
+        Err(e) => Err(CheckError::Lease(Box::new(e))),
+    };
+    let (first, began) = (read().await?, Instant::now());
+    while began.elapsed() < 2 * settings.duration {
+        sleep(settings.retry_period).await;
+        let now = read().await?;
+        let holder = now.holder_identity.unwrap_or_default();
+        if now.renew_time != first.renew_time && !holder.is_empty() {
+            return Ok(holder);
+        }
+    }
+    Err(CheckError::NoLeader(settings.name.clone()))
+}

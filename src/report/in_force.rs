@@ -1,0 +1,61 @@
+//! Which users and engine options the nodes have, by their own word.
+//!
+//! Not known here: the conditions that sum it up (`conditions.rs`).
+
+use std::collections::BTreeSet;
+
+use super::conditions::Facts;
+use crate::api::{ConfigStatus, User, UserStatus};
+use crate::resources::users_text;
+
+/// As the schema says.
+const REJECTED_MAX: usize = 64;
+
+impl Facts<'_, '_> {
+    pub(super) fn users(&self) -> Vec<UserStatus> {
+        let members = &self.topology.members;
+        let wished = users_text(self.cluster, &self.observed.passwords).ok();
+        let applied = wished.map(|(_, revision)| revision).filter(|revision| {
+            let mut states = members.values().map(|member| member.state);
+            !members.is_empty()
+                && states
+                    .all(|state| state.users_revision == *revision && state.users_fault.is_empty())
+        });
+        let told = |user: &User| UserStatus {
+            name: user.name.clone(),
+            applied_revision: applied.clone().unwrap_or_default(),
+        };
+        self.cluster.users.iter().map(told).collect()
+    }
+
+    pub(super) fn config(&self) -> Option<ConfigStatus> {
+        let faults = self.topology.members.values().map(|member| &member.state.config_fault);
+        let faults: BTreeSet<&String> = faults.filter(|fault| !fault.is_empty()).collect();
+        config_status(self.pending_restart(), faults.into_iter().cloned())
+    }
+
+    /// Options that some pod was not made for.
+    pub(super) fn pending_restart(&self) -> Vec<String> {
+        let wished = &self.cluster.config.at_start;
+        let mut names = BTreeSet::new();
+        for has in self.observed.pods.iter().map(|pod| &pod.options) {
+            let named = wished.keys().chain(has.keys());
+            names.extend(named.filter(|name| wished.get(*name) != has.get(*name)));
+        }
+        names.into_iter().cloned().collect()
+    }
+
+    pub(super) fn version(&self) -> String {
+        let versions = self.topology.members.values().map(|member| member.state.version.as_str());
+        Vec::from_iter(versions.collect::<BTreeSet<_>>()).join(",")
+    }
+}
+
+/// `None` where there is nothing to tell.
+pub(super) fn config_status(
+    pending_restart: Vec<String>,
+    rejected: impl Iterator<Item = String>,
+) -> Option<ConfigStatus> {
+    let status = ConfigStatus { pending_restart, rejected: rejected.take(REJECTED_MAX).collect() };
+    (status != ConfigStatus::default()).then_some(status)
+}

@@ -1,0 +1,102 @@
+//! How far the whole operation is, and when it will end.
+//!
+//! What is left is counted anew at each look. What there was to do, and since when, comes from the
+//! status that stands, so that a new operator goes on with the same figures; an edit begins anew.
+//! Not known here: which kind of operation it is (`phase.rs`).
+
+use holdfast_wire::slot::{SLOTS, SlotSet};
+use k8s_openapi::jiff::Timestamp;
+
+use super::conditions::Facts;
+use super::{Outcome, date};
+use crate::api::{Operation, RedisClusterStatus};
+use crate::plan::even_shares;
+use crate::plan::topology::Member;
+
+/// `None` at rest. `revision` is what every pod shall be made from.
+pub(super) fn operation(
+    facts: &Facts<'_, '_>,
+    outcome: &Outcome,
+    standing: &RedisClusterStatus,
+    revision: &str,
+) -> Option<Operation> {
+    let (kind, plan, now_ms) = (facts.operation_kind()?, facts.plan, facts.observed.at_ms);
+    let is_same_wish = standing.observed_generation == facts.cluster.generation;
+    let before = standing.operation.clone().filter(|_| is_same_wish).unwrap_or_default();
+    let started_at = before.started_at.parse().map(Timestamp::as_millisecond);
+    let started_at_ms = started_at.unwrap_or(now_ms / 1000 * 1000);
+    let waited = plan.waiting_on.first().map(ToString::to_string);
+    let failure = outcome.failed.first().map(|(step, error)| format!("failed to {step}: {error}"));
+    let mut operation = Operation {
+        kind: kind.to_owned(),
+        step: waited.or_else(|| plan.steps.first().map(ToString::to_string)).unwrap_or_default(),
+        started_at: date(started_at_ms),
+        slots_total: before.slots_total,
+        bytes_total: before.bytes_total,
+        last_error: failure.unwrap_or_default(),
+        ..Operation::default()
+    };
+    match kind {
+        "ScaleOut" | "ScaleIn" | "Rebalance" => {
+            count_slots(facts, now_ms - started_at_ms, &mut operation);
+        }
+        "Update" => {
+            let pods = facts.observed.pods.iter();
+            let new = pods.filter(|pod| pod.revision == revision && pod.ready).count() as i32;
+            let wished = facts.cluster.shards * (facts.cluster.replicas_per_shard + 1);
+            operation.progress_percent = Some((100 * new / i32::from(wished)).min(100));
+        }
+        _ => {}
+    }
+    operation.progress = operation.progress_percent.map(|n| format!("{n}%")).unwrap_or_default();
+    operation.eta = match operation.eta_seconds {
+        Some(seconds @ ..=60) => format!("{seconds}s"),
+        Some(seconds) => format!("{}m", seconds / 60),
+        None => String::new(),
+    };
+    Some(operation)
+}
+
+fn count_slots(facts: &Facts<'_, '_>, elapsed_ms: i64, operation: &mut Operation) {
+    let owners = || facts.topology.members.values().filter(|member| !member.slots.is_empty());
+    let mut counts = vec![0; usize::from(facts.cluster.shards)];
+    for owner in owners() {
+        if let Some(count) = counts.get_mut(usize::from(owner.pod.shard)) {
+            *count += owner.slots.len();
+        }
+    }
+    let shares = even_shares(SLOTS, &counts);
+    let (mut left, mut bytes_left) = (0, 0);
+    for owner in owners() {
+        let share = shares.get(usize::from(owner.pod.shard)).copied().unwrap_or(0);
+        let surplus = owner.slots.len().saturating_sub(share);
+        left += i32::from(surplus);
+        bytes_left += owner.state.used_bytes / u64::from(owner.slots.len()) * u64::from(surplus);
+    }
+    if left > operation.slots_total {
+        (operation.slots_total, operation.bytes_total) = (left, bytes_left as i64);
+    }
+    if operation.slots_total == 0 {
+        return;
+    }
+    let moved = f64::from(operation.slots_total - left) + owners().map(slots_copied).sum::<f64>();
+    let done = (moved / f64::from(operation.slots_total)).min(1.0);
+    operation.progress_percent = Some((done * 100.0) as i32);
+    operation.bytes_moved = (operation.bytes_total as f64 * done) as i64;
+    if done > 0.0 && facts.plan.moves_slots() {
+        let seconds = (elapsed_ms.max(0) as f64 / 1000.0 * (1.0 - done) / done) as i64;
+        // What changes with every look would be written with every look.
+        let grain = if seconds < 60 { 10 } else { 60 };
+        operation.eta_seconds = Some((seconds / grain + 1) * grain);
+    }
+}
+
+/// The part of this node's running moves that is done, in slots.
+fn slots_copied(source: &Member<'_>) -> f64 {
+    let jobs = source.state.migrations.iter().filter(|job| job.outgoing && job.state == "running");
+    let copied = jobs.map(|job| {
+        let slots = SlotSet::from_ranges(&job.slots).intersection(&source.slots).len();
+        f64::from(slots) * job.keys_moved.min(job.keys_total) as f64 / job.keys_total.max(1) as f64
+    });
+    copied.sum()
+}

@@ -1,0 +1,25 @@
+//! What tells the Prometheus operator of the nodes, with the labels that alerts and dashboard use.
+
+use serde_json::json;
+
+use super::{Kind, Object, common_labels, metadata, nodes_name, selector_labels};
+use crate::api::{LABEL_CLUSTER, LABEL_SHARD};
+use crate::validate::ValidatedCluster;
+
+/// `None` where none is wished for.
+pub(super) fn pod_monitor(cluster: &ValidatedCluster) -> Option<Object> {
+    if !cluster.pod_monitor.enabled {
+        return None;
+    }
+    let name = nodes_name(&cluster.name);
+    let mut metadata = metadata(cluster, &name, &common_labels(cluster));
+    for (label, value) in &cluster.pod_monitor.labels {
+        metadata["labels"][label] = json!(value);
+    }
+    let spec = json!({
+        "selector": {"matchLabels": selector_labels(cluster)},
+        "podTargetLabels": [LABEL_CLUSTER, LABEL_SHARD],
+        "podMetricsEndpoints": [{"port": "metrics", "path": "/metrics"}],
+    });
+    Some(Object::new(Kind::PodMonitor, name, json!({"metadata": metadata, "spec": spec})))
+}

@@ -1,0 +1,179 @@
+//! The engine options that `spec.config` may hold, and what each takes.
+//!
+//! An option is live, needs a restart, or is forbidden. Forbidden is what is not in the table: it
+//! is rendered from a field of its own, or would take the node out of the operator's hands. Values
+//! are checked here, since a node that starts refuses a file with a bad one, and all pods share
+//! the file. Not known here: what an option brings about.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+use super::Faults;
+use crate::api::quantity::text_of;
+
+/// Engine options by their names in redis.conf.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EngineOptions {
+    /// What a running node takes over.
+    pub live: BTreeMap<String, String>,
+    /// What only a new process reads.
+    pub at_start: BTreeMap<String, String>,
+}
+
+/// What an option takes.
+#[derive(Clone, Copy)]
+enum Form {
+    /// From, to.
+    Number(i64, i64),
+    /// At least so many bytes, with a unit of redis.conf or none.
+    Bytes(i64),
+    Word(&'static [&'static str]),
+    /// Any of these letters.
+    Letters(&'static str),
+}
+
+const INT_MAX: i64 = i32::MAX as i64;
+const COUNT: Form = Form::Number(0, INT_MAX);
+const YES_NO: Form = Form::Word(&["yes", "no"]);
+const POLICIES: &[&str] = &[
+    "noeviction",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+];
+
+const LIVE: &[(&str, Form)] = &[
+    ("active-expire-effort", Form::Number(1, 10)),
+    ("activedefrag", YES_NO),
+    ("auto-aof-rewrite-min-size", Form::Bytes(0)),
+    ("auto-aof-rewrite-percentage", COUNT),
+    ("cluster-allow-reads-when-down", YES_NO),
+    ("cluster-require-full-coverage", YES_NO),
+    ("hash-max-listpack-entries", COUNT),
+    ("hash-max-listpack-value", Form::Bytes(0)),
+    ("latency-monitor-threshold", COUNT),
+    ("lfu-decay-time", COUNT),
+    ("lfu-log-factor", COUNT),
+    ("list-max-listpack-size", Form::Number(-5, INT_MAX)),
+    ("loglevel", Form::Word(&["debug", "verbose", "notice", "warning", "nothing"])),
+    ("lua-time-limit", COUNT),
+    ("maxclients", Form::Number(1, INT_MAX)),
+    ("maxmemory-policy", Form::Word(POLICIES)),
+    ("maxmemory-samples", Form::Number(1, 64)),
+    ("min-replicas-max-lag", COUNT),
+    ("min-replicas-to-write", COUNT),
+    ("notify-keyspace-events", Form::Letters("KEg$lshzxetmnA")),
+    ("proto-max-bulk-len", Form::Bytes(1 << 20)),
+    ("repl-backlog-size", Form::Bytes(1)),
+    ("set-max-intset-entries", COUNT),
+    ("slowlog-log-slower-than", Form::Number(-1, INT_MAX)),
+    ("slowlog-max-len", COUNT),
+    ("tcp-keepalive", COUNT),
+    ("timeout", COUNT),
+    ("zset-max-listpack-entries", COUNT),
+    ("zset-max-listpack-value", Form::Bytes(0)),
+];
+
+const AT_START: &[(&str, Form)] = &[
+    ("disable-thp", YES_NO),
+    ("holdfast-silence-ms", Form::Number(600, 60_000)),
+    ("tcp-backlog", Form::Number(1, INT_MAX)),
+];
+
+pub(super) fn check(wish: &BTreeMap<String, IntOrString>, faults: &mut Faults) -> EngineOptions {
+    let mut options = EngineOptions::default();
+    for (name, value) in wish {
+        let (path, value) = (format!("spec.config.{name}"), text_of(value));
+        let form_in = |table: &[(&str, Form)]| Some(table.iter().find(|row| row.0 == name)?.1);
+        let (form, class) = match (form_in(LIVE), form_in(AT_START)) {
+            (Some(form), _) => (form, &mut options.live),
+            (_, Some(form)) => (form, &mut options.at_start),
+            _ => {
+                let known: Vec<&str> = LIVE.iter().chain(AT_START).map(|row| row.0).collect();
+                let known = known.join(", ");
+                faults.add(path, format!("is not one of the options that may be set: {known}"));
+                continue;
+            }
+        };
+        if form.takes(&value) {
+            class.insert(name.clone(), value);
+        } else {
+            faults.add(path, format!("must be {}", form.in_prose()));
+        }
+    }
+    options
+}
+
+impl Form {
+    fn takes(self, value: &str) -> bool {
+        match self {
+            Self::Number(from, to) => number(value).is_some_and(|n| (from..=to).contains(&n)),
+            Self::Bytes(least) => bytes(value).is_some_and(|bytes| bytes >= least),
+            Self::Word(words) => words.iter().any(|word| word.eq_ignore_ascii_case(value)),
+            Self::Letters(letters) => value.chars().all(|letter| letters.contains(letter)),
+        }
+    }
+
+    fn in_prose(self) -> String {
+        match self {
+            Self::Number(from, to) => format!("a number from {from} to {to}"),
+            Self::Bytes(least) => format!("at least {least} bytes, as a number or such as 64mb"),
+            Self::Word(words) => format!("one of {}", words.join(", ")),
+            Self::Letters(letters) => format!("made of the letters {letters}"),
+        }
+    }
+}
+
+/// As Redis reads one: without a plus sign and leading zeros.
+fn number(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|number: &i64| number.to_string() == text)
+}
+
+fn bytes(text: &str) -> Option<i64> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = match text.strip_prefix(digits)?.to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" => 1000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    number(digits)?.checked_mul(unit)
+}
+
+#[cfg(test)]
+#[cfg(feature = "local")]
+mod tests {
+    use holdfast_node::config::{Config, TABLE, When};
+
+    use super::*;
+
+    #[test]
+    fn the_node_takes_whatever_is_let_through_and_when_the_table_says() {
+        for (table, when) in [(LIVE, When::Live), (AT_START, When::Start)] {
+            for (name, form) in table {
+                let directive = TABLE.iter().find(|row| row.name == *name).unwrap();
+                assert_eq!(directive.when, when, "{name}");
+                let values = match form {
+                    Form::Number(from, to) => vec![from.to_string(), to.to_string()],
+                    Form::Bytes(least) => vec![least.to_string(), "2GB".into(), "9m".into()],
+                    Form::Word(words) => words.iter().map(|word| word.to_uppercase()).collect(),
+                    Form::Letters(letters) => vec![(*letters).to_owned(), String::new()],
+                };
+                for value in values {
+                    assert!(form.takes(&value), "{name} {value}");
+                    assert_eq!(Config::default().replace(directive, &value), Ok(()), "{name}");
+                }
+                assert!(["1Gi", "-9", "1\nport 1", "\""].iter().all(|bad| !form.takes(bad)));
+            }
+        }
+    }
+}
