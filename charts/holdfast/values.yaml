@@ -31,8 +31,8 @@ watchNamespaces: []
 
 # Whether the operator may read Node objects. With it the operator can prove that a
 # machine is dead and may then take over from a majority that is gone; without it such a cluster
-# waits for a person.
-nodeAccess: true
+# waits for a person. It takes a ClusterRole. true, false, or auto: where clusterWide is true.
+nodeAccess: auto
 
 crds:
   # Whether the chart installs and upgrades the CustomResourceDefinition. It is never deleted with
@@ -70,6 +70,7 @@ resources:
     cpu: 50m
     memory: 64Mi
   limits:
+    cpu: "2"
     memory: 256Mi
 
 podDisruptionBudget:

@@ -5,6 +5,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "holdfast.labels" . | nindent 4 }}
+  annotations:
+    {{- include "holdfast.needsToken" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
@@ -22,43 +24,13 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "holdfast.serviceAccount" . }}
-      automountServiceAccountToken: true
-      terminationGracePeriodSeconds: 15
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
+      {{- include "holdfast.pod" . | nindent 6 }}
       containers:
         - name: operator
-          image: {{ include "holdfast.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "holdfast.container" . | nindent 10 }}
           args:
             - run
-            {{- if .Values.clusterWide }}
-            - --all-namespaces
-            {{- else }}
-            {{- range default (list .Release.Namespace) .Values.watchNamespaces }}
-            - --watch-namespace={{ . }}
-            {{- end }}
-            {{- end }}
-            - --node-image={{ include "holdfast.nodeImage" . }}
-            - --lease-name={{ include "holdfast.fullname" . }}
-            - --lease-namespace={{ .Release.Namespace }}
-            - --lease-duration-seconds={{ .Values.leaderElection.leaseDurationSeconds }}
-            - --renew-deadline-seconds={{ .Values.leaderElection.renewDeadlineSeconds }}
-            - --retry-period-seconds={{ .Values.leaderElection.retryPeriodSeconds }}
-            - --node-access={{ .Values.nodeAccess }}
+            {{- include "holdfast.args" . | trim | nindent 12 }}
             - --http-address=0.0.0.0:8080
             - --log-format={{ .Values.logging.format }}
             - --log-level={{ .Values.logging.level }}
@@ -87,25 +59,6 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            runAsNonRoot: true
-            runAsUser: 65532
-            capabilities:
-              drop: [ALL]
-            seccompProfile:
-              type: RuntimeDefault
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
       affinity:
         {{- if .Values.affinity }}
         {{- toYaml .Values.affinity | nindent 8 }}

@@ -81,7 +81,7 @@ roleRef:
   name: {{ $full }}-leader
 subjects:
   {{- list $subject | toYaml | nindent 2 }}
-{{- if .Values.nodeAccess }}
+{{- if eq (include "holdfast.nodeAccess" .) "true" }}
 ---
 # The proof that a machine is dead: its Node object.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,0 +1,71 @@
+{{/* Whether Node objects may be read: "true" or "false". */}}
+{{- define "holdfast.nodeAccess" -}}
+{{- ternary .Values.clusterWide .Values.nodeAccess (eq (toString .Values.nodeAccess) "auto") -}}
+{{- end -}}
+
+{{/* The one check of checkov that is skipped; see docs/security.md. */}}
+{{- define "holdfast.needsToken" -}}
+checkov.io/skip1: CKV_K8S_38=an operator works through the API server
+{{- end -}}
+
+{{/* What the operator's pods and the chart's test have in common: arguments, pod, container. */}}
+{{- define "holdfast.args" -}}
+{{- if .Values.clusterWide }}
+- --all-namespaces
+{{- else }}
+{{- range default (list .Release.Namespace) .Values.watchNamespaces }}
+- --watch-namespace={{ . }}
+{{- end }}
+{{- end }}
+- --node-image={{ include "holdfast.nodeImage" . }}
+- --lease-name={{ include "holdfast.fullname" . }}
+- --lease-namespace={{ .Release.Namespace }}
+- --lease-duration-seconds={{ .Values.leaderElection.leaseDurationSeconds }}
+- --renew-deadline-seconds={{ .Values.leaderElection.renewDeadlineSeconds }}
+- --retry-period-seconds={{ .Values.leaderElection.retryPeriodSeconds }}
+- --node-access={{ include "holdfast.nodeAccess" . }}
+{{- end -}}
+
+{{- define "holdfast.pod" -}}
+serviceAccountName: {{ include "holdfast.serviceAccount" . }}
+automountServiceAccountToken: true
+terminationGracePeriodSeconds: 15
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . }}
+{{- end }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  seccompProfile:
+    type: RuntimeDefault
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{- define "holdfast.container" -}}
+image: {{ include "holdfast.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  runAsNonRoot: true
+  runAsUser: 65532
+  capabilities:
+    drop: [ALL]
+  seccompProfile:
+    type: RuntimeDefault
+{{- end -}}
