@@ -124,6 +124,12 @@ fn check_immutable(of: &ResourceType, object: &Value, live: &Value, errors: &mut
         "persistentVolumeClaimRetentionPolicy",
         "minReadySeconds",
     ];
+    let [finalizers, former] =
+        [object, live].map(|o| object::items(o, &["metadata", "finalizers"]));
+    if object::is_terminating(live) && finalizers.iter().any(|name| !former.contains(name)) {
+        let why = "no new finalizers can be added if the object is being deleted";
+        errors.push(FieldError::forbidden("metadata.finalizers", why));
+    }
     match of.kind.as_str() {
         "StatefulSet" => {
             let fixed = |set: &Value| {
