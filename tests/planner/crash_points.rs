@@ -9,15 +9,15 @@
 //!   clean run   look act act act status | look act status | look ... rest
 //!                            ^ dies here: a new operator, which remembers nothing, looks
 //!
-//! Each commit tries a sample; `HOLDFAST_CRASHES=all cargo test --release -p holdfast --test
-//! planner crash -- --nocapture` tries every one and prints the numbers, and a number instead of
-//! `all` asks for as many operators that die twice.
+//! Each commit tries a sample; `tests/claims` tries every one and prints the numbers.
 
 mod operator;
 mod scenarios;
 
 use holdfast_wire::slot::SLOTS;
 
+use crate::dice::Dice;
+use crate::is_all_asked_for;
 use operator::{Operator, Trouble};
 use scenarios::{SCENARIOS, Scenario};
 
@@ -27,8 +27,8 @@ const LOOKS_MAX: usize = 200;
 /// Runs of each scenario when nobody asks for all.
 const SAMPLE: usize = 6;
 
-/// What is broken is told this often for each scenario, and then the next one is tried.
-const TOLD_MAX: usize = 3;
+/// Runs in which two operators die, when all is asked for.
+const DOUBLE_CRASHES: usize = 20_000;
 
 /// What the clean run of a scenario was like.
 struct Clean {
@@ -51,12 +51,13 @@ fn run_clean(scenario: &Scenario) -> Clean {
     Clean { passes, effects: operator.effects, end: operator.shape() }
 }
 
-/// Runs from the last pass before the trouble to the end; an error tells what is broken.
+/// Runs from the last pass before the trouble to the end, and says whether every trouble came to
+/// pass; an error tells what is broken.
 fn run_troubled(
     scenario: &Scenario,
     clean: &Clean,
     troubles: &[(usize, Trouble)],
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let first = troubles.first().map_or(0, |(effect, _)| *effect);
     let before = clean.passes.iter().rev().find(|operator| operator.effects <= first);
     let mut operator = before.ok_or("there is no such pass")?.clone();
@@ -70,7 +71,8 @@ fn run_troubled(
         }
         operator.pass(scenario);
     }
-    check_end(scenario, &mut operator, Some(&clean.end))
+    check_end(scenario, &mut operator, Some(&clean.end))?;
+    Ok(troubles.iter().all(|(effect, _)| *effect < operator.effects))
 }
 
 fn check_end(
@@ -101,86 +103,54 @@ fn check_end(
     }
 }
 
-/// Runs the troubles and gathers what they break.
-fn try_all(
-    scenario: &Scenario,
-    clean: &Clean,
-    troubles: impl Iterator<Item = Vec<(usize, Trouble)>>,
-    broken: &mut Vec<String>,
-) -> usize {
-    let (mut runs, mut told) = (0, 0);
-    for troubles in troubles {
-        runs += 1;
-        if let Err(why) = run_troubled(scenario, clean, &troubles) {
-            let text = format!("{} {troubles:?}: {why}", scenario.name);
-            println!("{text}");
-            broken.push(text);
-            told += 1;
-            if told == TOLD_MAX {
-                break;
-            }
-        }
-    }
-    runs
+/// Runs the troubles; false when the job was done before the last of them.
+fn survive(scenario: &Scenario, clean: &Clean, troubles: &[(usize, Trouble)]) -> bool {
+    let run = run_troubled(scenario, clean, troubles);
+    run.unwrap_or_else(|why| panic!("{} {troubles:?}: {why}", scenario.name))
 }
 
-/// Knuth's MMIX generator: the same crashes in every run.
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self, sides: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) as usize % sides
-    }
-}
-
-fn asked_for() -> Option<String> {
-    std::env::var("HOLDFAST_CRASHES").ok()
+/// Tries all scenarios side by side, so that one that breaks hides no other. Gives the sums of their
+/// effects and of the runs.
+fn in_each_scenario(try_it: impl Fn(&Scenario, &Clean, Dice) -> usize + Sync) -> (usize, usize) {
+    let one = &|scenario, seed| {
+        let clean = run_clean(scenario);
+        (clean.effects, try_it(scenario, &clean, Dice(seed)))
+    };
+    std::thread::scope(|scope| {
+        let start = |(scenario, seed)| scope.spawn(move || one(scenario, seed));
+        let threads: Vec<_> = SCENARIOS.iter().zip(1..).map(start).collect();
+        let counts = threads.into_iter().map(|thread| thread.join().unwrap());
+        counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+    })
 }
 
 #[test]
 fn the_operator_may_be_interrupted_at_every_effect() {
-    let mut broken = Vec::new();
-    let (mut effects, mut runs) = (0, 0);
-    for (index, scenario) in SCENARIOS.iter().enumerate() {
-        let clean = run_clean(scenario);
-        let mut dice = Dice(index as u64 + 1);
-        let every = (0..clean.effects)
-            .flat_map(|effect| Trouble::ALL.into_iter().map(move |trouble| (effect, trouble)));
-        let mut chosen: Vec<Vec<(usize, Trouble)>> = every.map(|trouble| vec![trouble]).collect();
-        if asked_for().is_none_or(|text| text != "all") {
-            chosen = (0..SAMPLE).map(|_| chosen[dice.roll(chosen.len())].clone()).collect();
+    let (effects, runs) = in_each_scenario(|scenario, clean, mut dice| {
+        let every = (0..clean.effects).flat_map(|effect| Trouble::ALL.map(|kind| (effect, kind)));
+        let mut chosen: Vec<(usize, Trouble)> = every.collect();
+        if !is_all_asked_for() {
+            chosen = (0..SAMPLE).map(|_| *dice.one_of(&chosen)).collect();
         }
-        let tried = try_all(scenario, &clean, chosen.into_iter(), &mut broken);
-        println!("{:36} {:4} effects {tried:6} runs", scenario.name, clean.effects);
-        effects += clean.effects;
-        runs += tried;
-    }
+        chosen.into_iter().filter(|trouble| survive(scenario, clean, &[*trouble])).count()
+    });
+    let (scenarios, kinds) = (SCENARIOS.len(), Trouble::ALL.len());
     println!(
-        "{} scenarios, {effects} effects, {runs} runs, {} broken",
-        SCENARIOS.len(),
-        broken.len()
+        "crash points: {scenarios} scenarios, {effects} effects x {kinds} troubles; {runs} runs \
+         converged without a violation or a later effect"
     );
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
 #[test]
 fn an_operator_may_die_and_so_may_the_next_one() {
-    let asked = asked_for().and_then(|text| text.parse().ok());
-    let each = asked.unwrap_or(SCENARIOS.len()).div_ceil(SCENARIOS.len());
-    let mut broken = Vec::new();
-    let mut runs = 0;
-    for (index, scenario) in SCENARIOS.iter().enumerate() {
-        let clean = run_clean(scenario);
-        let mut dice = Dice(index as u64 + 100);
-        let twice = (0..each).map(|_| {
+    let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(SCENARIOS.len()) } else { 1 };
+    let (_, runs) = in_each_scenario(|scenario, clean, mut dice| {
+        let twice = std::iter::repeat_with(|| {
             let first = dice.roll(clean.effects);
-            let second = first + 1 + dice.roll(12);
-            let mut death = || Trouble::DEATHS[dice.roll(Trouble::DEATHS.len())];
-            vec![(first, death()), (second, death())]
+            let second = first + 1 + dice.roll(12.min(clean.effects - first));
+            [first, second].map(|effect| (effect, *dice.one_of(&Trouble::DEATHS)))
         });
-        runs += try_all(scenario, &clean, twice, &mut broken);
-    }
-    println!("{runs} operators died twice, {} broken", broken.len());
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+        twice.filter(|troubles| survive(scenario, clean, troubles)).take(each).count()
+    });
+    println!("double crashes: {runs} converged without a violation or a later effect");
 }

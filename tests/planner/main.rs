@@ -3,11 +3,20 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
 mod crash_points;
+mod dice;
+#[cfg(feature = "local")]
+mod mutation;
 mod properties;
 mod script;
+mod status;
 mod world;
 
 use std::path::PathBuf;
+
+/// `tests/claims` asks for every case; each commit tries a sample.
+fn is_all_asked_for() -> bool {
+    std::env::var_os("HOLDFAST_CLAIMS").is_some()
+}
 
 #[test]
 fn every_scenario_is_planned_as_its_file_says() {

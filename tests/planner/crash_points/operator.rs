@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use holdfast::api::{Carried, RedisClusterStatus};
+use holdfast::observed::{NodeView, Observed};
 use holdfast::plan::{Step, plan};
 use holdfast::report::{Outcome, report};
 
@@ -33,6 +34,8 @@ pub(super) enum Trouble {
     ReplyLost,
     /// The world moves on for two seconds between the look and this effect.
     StaleLook,
+    /// The watches bring nothing for the next look: it sees objects and pods as before this effect.
+    HiddenEvents,
     /// Another operator takes over and makes a whole pass between the look and this effect.
     SecondOperator,
 }
@@ -40,7 +43,7 @@ pub(super) enum Trouble {
 impl Trouble {
     pub(super) const DEATHS: [Self; 4] =
         [Self::DiesBefore, Self::DiesAndItLandsLate, Self::DiesAfterLostReply, Self::DiesAfter];
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::DiesBefore,
         Self::DiesAndItLandsLate,
         Self::DiesAfterLostReply,
@@ -49,6 +52,7 @@ impl Trouble {
         Self::TakenForDone,
         Self::ReplyLost,
         Self::StaleLook,
+        Self::HiddenEvents,
         Self::SecondOperator,
     ];
 }
@@ -79,6 +83,8 @@ pub(super) struct Operator {
     pub(super) troubles: Vec<(usize, Trouble)>,
     status: RedisClusterStatus,
     late: Option<Effect>,
+    /// What the watches show at the next look, where they lag.
+    shelved: Option<Observed>,
     dies_soon: bool,
     looks: usize,
 }
@@ -92,6 +98,7 @@ impl Operator {
             troubles: Vec::new(),
             status: RedisClusterStatus::default(),
             late: None,
+            shelved: None,
             dies_soon: false,
             looks: 0,
         }
@@ -139,7 +146,8 @@ impl Operator {
 
     /// True when there was nothing to do and nothing to wait for.
     fn reconcile(&mut self) -> bool {
-        let observed = self.world.observe();
+        let mut observed = self.world.observe();
+        let is_stale = self.shelved.take().map(|old| hide_events(&mut observed, old)).is_some();
         let cluster = self.world.cluster();
         let plan = plan(&cluster, &observed);
         if let Some(effect) = self.late.take() {
@@ -178,7 +186,7 @@ impl Operator {
         {
             return false;
         }
-        plan.steps.is_empty() && plan.waiting_on.is_empty()
+        !is_stale && plan.steps.is_empty() && plan.waiting_on.is_empty()
     }
 
     /// Carries out one effect, with the trouble that is due at it.
@@ -209,6 +217,7 @@ impl Operator {
                 return Seen::Failed("no answer in time".to_owned());
             }
             Some(Trouble::StaleLook) => (0..4).for_each(|_| self.world.tick()),
+            Some(Trouble::HiddenEvents) => self.shelved = Some(self.world.clone().observe()),
             Some(Trouble::SecondOperator) => {
                 let memory = std::mem::take(&mut self.world.memory);
                 self.reconcile();
@@ -273,6 +282,16 @@ impl Operator {
         let _ = writeln!(text, "{shares:?}");
         text
     }
+}
+
+/// Kubernetes as it was, with the nodes as they are.
+fn hide_events(observed: &mut Observed, mut old: Observed) {
+    for pod in &mut old.pods {
+        let same = observed.pods.iter().find(|now| now.uid == pod.uid);
+        pod.view = same.map_or(NodeView::Silent { for_ms: 0 }, |now| now.view.clone());
+    }
+    let Observed { pods, departed, stateful_sets, volumes, objects, .. } = old;
+    *observed = Observed { pods, departed, stateful_sets, volumes, objects, ..observed.clone() };
 }
 
 /// A death is told to each node by itself; everything else is one request.

@@ -69,6 +69,12 @@ fn wish(world: &mut World, field: &str, value: Value) {
     world.spec[field] = value;
 }
 
+fn user_with(world: &mut World, secrets: &[&str]) {
+    world.passwords.extend(secrets.iter().map(|name| ((*name).to_owned(), (*name).to_owned())));
+    let references: Vec<Value> = secrets.iter().map(|name| json!({ "name": name })).collect();
+    wish(world, "auth", json!({"users": [{"name": "app", "passwordSecretRefs": references}]}));
+}
+
 pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "create",
@@ -131,7 +137,42 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
     },
     Scenario {
-        name: "an option that needs a restart",
+        name: "an option that needs a restart, in all shards at once",
+        before: || json!({"shards": 2, "update": {"maxParallelShards": 2}}),
+        then: &[(0, |world| wish(world, "config", json!({"tcp-backlog": 1024})))],
+    },
+    Scenario {
+        name: "a user's password is rotated",
+        before: two_shards,
+        then: &[
+            (0, |world| user_with(world, &["old"])),
+            (2, |world| user_with(world, &["new", "old"])),
+            (4, |world| user_with(world, &["new"])),
+        ],
+    },
+    Scenario {
+        name: "TLS for clients",
+        before: two_shards,
+        then: &[(0, |world| {
+            let tls = json!({"issuerRef": {"name": "ca"}, "bus": false, "plaintextPort": true});
+            wish(world, "tls", tls);
+        })],
+    },
+    Scenario {
+        name: "a primary's volume is lost",
+        before: three_shards,
+        then: &[(0, |world| world.delete_claim("cache-1-0"))],
+    },
+    Scenario {
+        name: "a machine is drained",
+        before: in_memory,
+        then: &[(0, |world| {
+            world.machines = 2;
+            world.pods.values_mut().for_each(|pod| pod.deleting = pod.machine == "machine-2");
+        })],
+    },
+    Scenario {
+        name: "an option that changes in use",
         before: two_shards,
         then: &[(0, |world| wish(world, "config", json!({"maxclients": 500})))],
     },

@@ -1,0 +1,58 @@
+//! Real nodes, and an operator whose API server refuses, loses and hides, and which is killed.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use holdfast::local::api::Api;
+use holdfast_api_store::TypeId;
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::json;
+
+use crate::operator::{Operator, Relay};
+use crate::{kubernetes, until_ready, wish};
+
+const KEYS: usize = 300;
+
+/// Says the command for each key to each node, and counts the keys for which one answers 1.
+fn count(api: &Api, password: &str, command: &str) -> usize {
+    let pods: Vec<_> = api.read(|store| store.all(&TypeId::new("", "pods")).cloned().collect());
+    let at_pod = |ip: &str| {
+        let client = redis::Client::open(format!("redis://:{password}@{ip}")).unwrap();
+        let mut node = client.get_connection().unwrap();
+        let mut ask = |key: &usize| redis::cmd(command).arg(key).query::<u8>(&mut node).ok();
+        (0..KEYS).filter(|key| ask(key) == Some(1)).count()
+    };
+    pods.iter().map(|pod| at_pod(pod["status"]["podIP"].as_str().unwrap())).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_job_ends_well_whatever_the_api_server_answers() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let relay = Arc::new(Relay { is_failing: true.into(), ..Relay::default() });
+    let mut operator = Operator::start(client.clone(), &relay, home.path()).await;
+    let secrets = kube::Api::<Secret>::default_namespaced(client);
+    let mut crashes = 0;
+    for (command, spec) in [
+        ("INCR", json!({"shards": 1})),
+        ("GET", json!({"shards": 2})),
+        ("GET", json!({"shards": 2, "config": {"tcp-backlog": 1024}})),
+        ("GET", json!({"shards": 1, "replicasPerShard": 2})),
+    ] {
+        wish(api, "cache", spec);
+        until_ready(api, || {
+            if relay.writes.load(Relaxed) > 23 * (crashes + 1) {
+                crashes += 1;
+                operator.crash();
+            }
+        })
+        .await;
+        let secret = secrets.get("cache-default-user").await.unwrap().data.unwrap();
+        assert_eq!(count(api, str::from_utf8(&secret["password"].0).unwrap(), command), KEYS);
+    }
+    let (faults, writes) = (relay.faults.load(Relaxed), relay.writes.load(Relaxed));
+    assert!(faults >= 8 && crashes > 0);
+    println!("failing API: {faults} of {writes} writes spoiled, {crashes} crashes, every key once");
+    kubernetes.stop(&folder).await;
+}

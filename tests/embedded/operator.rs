@@ -1,0 +1,152 @@
+//! `holdfast run` as a process, behind a relay that counts its requests and can spoil them.
+//!
+//! The Lease passes untouched and uncounted. Not known here: what the operator is asked for.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, BodyStream, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
+use hyper::server::conn::http1;
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
+use kube::client::Body;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::process::{Child, Command};
+
+type Answer = Result<Response<UnsyncBoxBody<Bytes, kube::Error>>, &'static str>;
+
+#[derive(Clone, Copy)]
+enum Fault {
+    Refused(u16),
+    RequestLost,
+    ReplyLost,
+}
+
+const FAULTS: [Fault; 8] = [
+    Fault::Refused(409),
+    Fault::Refused(404),
+    Fault::Refused(422),
+    Fault::Refused(429),
+    Fault::Refused(500),
+    Fault::Refused(503),
+    Fault::RequestLost,
+    Fault::ReplyLost,
+];
+
+/// A watch that is spoiled brings so many events, each so late, and then is too old to go on.
+const SPOILED_WATCH: (usize, Duration) = (20, Duration::from_millis(50));
+
+#[derive(Default)]
+pub(crate) struct Relay {
+    pub(crate) reads: AtomicUsize,
+    pub(crate) writes: AtomicUsize,
+    pub(crate) faults: AtomicUsize,
+    /// A quarter of the writes meet a fault, and watches are spoiled.
+    pub(crate) is_failing: AtomicBool,
+}
+
+impl Relay {
+    async fn pass(self: Arc<Self>, api: kube::Client, request: Request<Incoming>) -> Answer {
+        let (head, body) = request.into_parts();
+        let body = body.collect().await.map_err(|_| "the operator is gone")?.to_bytes();
+        let (uri, is_failing) = (head.uri.to_string(), self.is_failing.load(Relaxed));
+        let mut fault = None;
+        if !uri.contains("/leases") {
+            let is_write = head.method != Method::GET;
+            let number = if is_write { &self.writes } else { &self.reads }.fetch_add(1, Relaxed);
+            // Not each fourth, which could be the same step of every pass.
+            if is_failing && is_write && number * number % 97 < 24 {
+                fault = Some(FAULTS[self.faults.fetch_add(1, Relaxed) % FAULTS.len()]);
+            }
+        }
+        match fault {
+            Some(Fault::Refused(code)) => {
+                let body = Body::from(failure(code).to_string().into_bytes()).boxed_unsync();
+                return Ok(Response::builder().status(code).body(body).unwrap());
+            }
+            Some(Fault::RequestLost) => return Err("lost"),
+            _ => {}
+        }
+        let reply = api.send(Request::from_parts(head, body.into())).await.map_err(|_| "no API")?;
+        match fault {
+            Some(_) => Err("lost"),
+            None if is_failing && uri.contains("watch=true") => Ok(reply.map(spoil)),
+            None => Ok(reply.map(BodyExt::boxed_unsync)),
+        }
+    }
+}
+
+fn failure(code: u16) -> serde_json::Value {
+    json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code,
+        "message": "on purpose", "reason": "OnPurpose"})
+}
+
+fn spoil(events: Body) -> UnsyncBoxBody<Bytes, kube::Error> {
+    let (count, delay) = SPOILED_WATCH;
+    let late = BodyStream::new(events).take(count).then(move |frame| async move {
+        tokio::time::sleep(delay).await;
+        frame
+    });
+    let gone = format!("{}\n", json!({"type": "ERROR", "object": failure(410)}));
+    StreamBody::new(late.chain(stream::iter([Ok(Frame::data(gone.into()))]))).boxed_unsync()
+}
+
+pub(crate) struct Operator {
+    process: Child,
+    command: Command,
+}
+
+impl Operator {
+    /// Starts it; its kubeconfig goes into `folder`.
+    pub(crate) async fn start(api: kube::Client, relay: &Arc<Relay>, folder: &Path) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = format!("http://{}", listener.local_addr().unwrap());
+        let kubeconfig = json!({
+            "current-context": "test",
+            "clusters": [{"name": "test", "cluster": {"server": server}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test"}}],
+        });
+        let file = folder.join("relay");
+        std::fs::write(&file, kubeconfig.to_string()).unwrap();
+        let relay = Arc::clone(relay);
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                socket.set_nodelay(true).unwrap();
+                let (relay, api) = (Arc::clone(&relay), api.clone());
+                let pass = move |request| Arc::clone(&relay).pass(api.clone(), request);
+                let pass = hyper::service::service_fn(pass);
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), pass));
+            }
+        });
+        // The program as it ships has neither the embedded Kubernetes nor the node in it.
+        let program = std::env::var("HOLDFAST_OPERATOR").unwrap_or(crate::HOLDFAST.to_owned());
+        let mut command = Command::new(program);
+        command
+            .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])
+            .env_clear();
+        command.env("KUBECONFIG", file).env("POD_NAME", "operator");
+        command.stdout(Stdio::null()).kill_on_drop(true);
+        Self { process: command.spawn().unwrap(), command }
+    }
+
+    /// SIGKILL, and another process.
+    pub(crate) fn crash(&mut self) {
+        self.process.start_kill().unwrap();
+        self.process = self.command.spawn().unwrap();
+    }
+
+    /// What the kernel says of its memory under this name, such as `VmRSS`.
+    pub(crate) fn memory_mib(&self, name: &str) -> f64 {
+        let path = format!("/proc/{}/status", self.process.id().unwrap());
+        let status = std::fs::read_to_string(path).unwrap();
+        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
+    }
+}

@@ -1,0 +1,48 @@
+//! What many clusters cost the operator at rest, and a large one at its birth.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::operator::Operator;
+use crate::stand_ins::StandIns;
+use crate::{is_all_asked_for, until_ready, wish};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
+    // A look comes every 15 s, and Secrets are read once a minute.
+    let (count, rest_s) = if is_all_asked_for() { (100, 120) } else { (3, 20) };
+    let (mut world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
+    let (api, relay) = (world.api.clone(), Arc::default());
+    let operator = Operator::start(world.client.clone(), &relay, home.path()).await;
+    (0..count).for_each(|number| wish(&api, &format!("cache{number}"), json!({"shards": 3})));
+    let took = until_ready(&api, || world.start_pods(3 * count)).await;
+    relay.reads.store(0, Relaxed);
+    relay.writes.store(0, Relaxed);
+    sleep(Duration::from_secs(rest_s)).await;
+    let rate = relay.reads.load(Relaxed) as f64 / rest_s as f64 / count as f64;
+    let writes = relay.writes.load(Relaxed);
+    let [resident, own] = ["VmRSS", "RssAnon"].map(|name| operator.memory_mib(name));
+    println!(
+        "at rest: {count} clusters of six pods, Ready in {took:.1?}; in {rest_s} s {writes} \
+         writes, {rate:.3} requests a second a cluster, {resident:.1} MiB resident, {own:.1} of \
+         them not the program's file"
+    );
+    assert_eq!(writes, 0);
+    assert!(!is_all_asked_for() || (rate <= 0.1 && resident <= 30.0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_largest_cluster_converges() {
+    let shards = if is_all_asked_for() { 250 } else { 12 };
+    let (mut world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
+    let api = world.api.clone();
+    let operator = Operator::start(world.client.clone(), &Arc::default(), home.path()).await;
+    wish(&api, "cache", json!({ "shards": shards }));
+    let took = until_ready(&api, || world.start_pods(shards)).await;
+    let peak = operator.memory_mib("VmHWM");
+    println!("large: {shards} shards of two pods Ready in {took:.1?}, at most {peak:.0} MiB");
+}

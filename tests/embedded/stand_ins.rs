@@ -1,0 +1,159 @@
+//! The embedded API with pods in which nothing runs but a control port.
+//!
+//! Hundreds of real nodes would need more processors than the operator that is to be measured. A
+//! stand-in obeys the orders of a cluster's birth and tells a state of the real size; gossip takes
+//! no time. Not known here: failures, and keys.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+
+use holdfast::local::api::Api;
+use holdfast::local::kubeconfig::Credentials;
+use holdfast::local::{http, stateful_set, world};
+use holdfast::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
+use holdfast_api_store::object::{self, text};
+use holdfast_api_store::patch::Patch;
+use holdfast_api_store::{ApiStore, Context, Target, TypeId};
+use holdfast_wire::slot::SLOTS;
+use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
+use kube::config::KubeConfigOptions;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+/// The nodes of one cluster, each with the number of the island in which all know each other.
+type Nodes = Arc<Mutex<Vec<(usize, NodeState)>>>;
+
+pub(crate) struct StandIns {
+    pub(crate) api: Api,
+    pub(crate) client: kube::Client,
+    clusters: BTreeMap<String, Nodes>,
+    last_ip: u32,
+}
+
+impl StandIns {
+    pub(crate) async fn start() -> Self {
+        let mut store = world::empty_store(1);
+        world::furnish(&mut store, 0).unwrap();
+        let (api, credentials) = (Api::new(store), Credentials::generate().unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let kubeconfig = credentials.kubeconfig(listener.local_addr().unwrap());
+        let kubeconfig = serde_json::from_value(kubeconfig).unwrap();
+        let options = KubeConfigOptions::default();
+        let config = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();
+        let door = http::Door { api: api.clone(), token: credentials.token, logs: "".into() };
+        tokio::spawn(http::serve(listener, credentials.tls, Arc::new(door)));
+        let last_ip = Ipv4Addr::new(127, 255, 0, 0).to_bits();
+        Self { api, client: config.try_into().unwrap(), clusters: BTreeMap::new(), last_ip }
+    }
+
+    /// Makes and starts the pods of all StatefulSets, once there are so many of these.
+    pub(crate) fn start_pods(&mut self, sets: usize) {
+        self.api.clone().write(|store, now_ms| {
+            let made = store.all(&TypeId::new("apps", "statefulsets")).count();
+            if made < sets || !self.clusters.is_empty() {
+                return;
+            }
+            stateful_set::step(store, now_ms);
+            for pod in store.all(&TypeId::new("", "pods")).cloned().collect::<Vec<_>>() {
+                self.start_pod(store, &pod, now_ms);
+            }
+        });
+    }
+
+    fn start_pod(&mut self, store: &mut ApiStore, pod: &Value, now_ms: i64) {
+        let listener = loop {
+            self.last_ip += 1;
+            match std::net::TcpListener::bind((Ipv4Addr::from_bits(self.last_ip), CONTROL_PORT)) {
+                Err(e) if e.kind() == std::io::ErrorKind::AddrInUse => {}
+                bound => break bound.unwrap(),
+            }
+        };
+        let (number, ip) = (self.last_ip, Ipv4Addr::from_bits(self.last_ip).to_string());
+        let name = text(pod, &["metadata", "labels", "holdfast.dev/cluster"]);
+        let cluster = store.get(&Target::new(&crate::clusters(), "default", name)).unwrap();
+        let node = NodeState {
+            node_id: format!("{number:040x}"),
+            boot_id: format!("{number:032x}"),
+            cluster_id: text(&cluster, &["status", "clusterId"]).to_owned(),
+            boot: BootState::Ready,
+            address: ip.clone(),
+            port: CLIENT_PORT,
+            bus_port: BUS_PORT,
+            hostname: format!("{}.{name}-nodes.default.svc.cluster.local", object::name(pod)),
+            ..NodeState::default()
+        };
+        let nodes = Arc::clone(self.clusters.entry(name.to_owned()).or_default());
+        let own = nodes.lock().unwrap().len();
+        nodes.lock().unwrap().push((own, node));
+        listener.set_nonblocking(true).unwrap();
+        let listener = TcpListener::from_std(listener).unwrap();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                tokio::spawn(converse(socket, Arc::clone(&nodes), own));
+            }
+        });
+        let status = Patch::Merge(json!({"status": {
+            "phase": "Running", "podIP": ip, "conditions": [{"type": "Ready", "status": "True"}],
+            "containerStatuses": [{"name": "node", "ready": true, "restartCount": 0, "image": "",
+                "imageID": "", "containerID": format!("{number:064x}"), "state": {"running": {}}}],
+        }}));
+        let target = Target::new(&TypeId::new("", "pods"), "default", object::name(pod));
+        store.patch(&target.through("status"), &status, &Context::new(now_ms, "kubelet")).unwrap();
+    }
+}
+
+async fn converse(mut socket: TcpStream, nodes: Nodes, own: usize) -> Option<()> {
+    socket.set_nodelay(true).ok()?;
+    let (from, mut to) = socket.split();
+    let mut lines = BufReader::new(from).lines();
+    loop {
+        let count: usize = lines.next_line().await.ok()??.strip_prefix('*')?.parse().ok()?;
+        let mut request = Vec::new();
+        for _ in 0..2 * count {
+            request.push(lines.next_line().await.ok()??);
+        }
+        let words: Vec<&str> = request.iter().skip(1).step_by(2).map(String::as_str).collect();
+        let reply = obey(&mut nodes.lock().unwrap(), own, &words);
+        to.write_all(reply.as_bytes()).await.ok()?;
+    }
+}
+
+fn obey(nodes: &mut [(usize, NodeState)], own: usize, words: &[&str]) -> String {
+    let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
+    let node = &mut nodes[own].1;
+    match *words {
+        ["AUTH", ..] | ["HOLDFAST", "FENCE", _] => {}
+        ["HOLDFAST", "STATE"] => return bulk(&serde_json::to_string(&view(nodes, own)).unwrap()),
+        ["CLUSTER", "MYID"] => return bulk(&node.node_id),
+        ["CLUSTER", "SET-CONFIG-EPOCH", epoch] => node.config_epoch = epoch.parse().unwrap(),
+        ["CLUSTER", "ADDSLOTSRANGE", first, last] => {
+            node.slots.push((first.parse().unwrap(), last.parse().unwrap()));
+        }
+        ["CLUSTER", "REPLICATE", id] if node.slots.is_empty() => {
+            (node.role, node.primary_id, node.link_up) = (NodeRole::Replica, id.to_owned(), true);
+        }
+        ["CLUSTER", "MEET", ip, ..] => {
+            let here = nodes[own].0;
+            let there = nodes.iter().find(|(_, node)| node.address == ip).unwrap().0;
+            nodes.iter_mut().filter(|node| node.0 == there).for_each(|node| node.0 = here);
+        }
+        _ => return "-ERR a stand-in cannot do that\r\n".to_owned(),
+    }
+    "+OK\r\n".to_owned()
+}
+
+fn view(nodes: &[(usize, NodeState)], own: usize) -> NodeState {
+    let (island, node) = nodes[own].clone();
+    let known = || nodes.iter().filter(|other| other.0 == island).map(|other| &other.1);
+    let slots_assigned = known().flat_map(|node| &node.slots).map(|run| run.1 - run.0 + 1).sum();
+    let peers = known().filter(|peer| peer.node_id != node.node_id).map(|peer| {
+        let NodeState { node_id, boot_id, address, hostname, primary_id, slots, .. } = peer.clone();
+        let NodeState { port, role, config_epoch, .. } = *peer;
+        let rest = PeerState { port, role, config_epoch, connected: true, ..PeerState::default() };
+        PeerState { node_id, boot_id, address, hostname, primary_id, slots, ..rest }
+    });
+    let peers = peers.collect();
+    NodeState { peers, slots_assigned, cluster_ok: slots_assigned == SLOTS, ..node }
+}

@@ -1,0 +1,131 @@
+//! Two operators that both believe that they lead, in every order of their steps.
+//!
+//! The Lease is the real one on the embedded API, and the nodes are real. Each operator has eight
+//! steps, which gives 12,870 interleavings. Once a node has heard the later one, it must refuse
+//! every order of the former, and it must never refuse the later one.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use holdfast::controller::{Leadership, LeaseSettings, acquire};
+use holdfast_wire::state::NodeState;
+use redis::Connection;
+use tokio::process::{Child, Command};
+
+use crate::stand_ins::StandIns;
+use crate::{HOLDFAST, PATIENCE, is_all_asked_for};
+use Step::{Acquire, Fence, Look, Order};
+
+#[derive(Clone, Copy)]
+enum Step {
+    Acquire,
+    /// Asks the nodes for the highest token, and tries to raise its own above it.
+    Look,
+    Fence(usize),
+    Order(usize),
+}
+
+const FORMER: [Step; 8] =
+    [Fence(0), Order(0), Fence(1), Order(1), Look, Fence(0), Order(0), Order(1)];
+const LATER: [Step; 8] = [Acquire, Look, Fence(0), Order(0), Look, Fence(1), Order(1), Order(0)];
+
+/// All that the operator ever orders, with ID for a node's id.
+const ORDERS: [&str; 15] = [
+    "CLUSTER MEET 127.0.0.1 1 2",
+    "CLUSTER FORGET ID",
+    "CLUSTER SET-CONFIG-EPOCH 1",
+    "CLUSTER ADDSLOTSRANGE 1 2",
+    "CLUSTER DELSLOTSRANGE 1 2",
+    "CLUSTER FLUSHSLOTS",
+    "CLUSTER BUMPEPOCH",
+    "CLUSTER REPLICATE ID",
+    "CLUSTER FAILOVER",
+    "CLUSTER FAILOVER TAKEOVER",
+    "CLUSTER MIGRATESLOTS SLOTSRANGE 1 2 NODE ID",
+    "CLUSTER CANCELSLOTMIGRATIONS",
+    "HOLDFAST DEAD ID 11111111111111111111111111111111 1",
+    "HOLDFAST EXTERNAL -",
+    "HOLDFAST ADOPT ID",
+];
+
+/// A node, and a connection to its control port for each of the two.
+fn start_node(folder: &Path) -> (Child, [Connection; 2]) {
+    std::fs::create_dir(folder).unwrap();
+    std::fs::write(folder.join("password"), "secret").unwrap();
+    let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [port, bus, control] = free.map(|listener| listener.local_addr().unwrap().port());
+    let words = format!(
+        "node --bind 127.0.0.1 --port {port} --cluster-enabled yes --cluster-port {bus} \
+         --control-port {control} --control-password-file password --loglevel nothing"
+    );
+    let mut command = Command::new(HOLDFAST);
+    command.args(words.split(' ')).current_dir(folder).stdout(Stdio::null()).kill_on_drop(true);
+    let (node, began) = (command.spawn().unwrap(), Instant::now());
+    let client = redis::Client::open(format!("redis://holdfast:secret@127.0.0.1:{control}"));
+    let client = client.unwrap();
+    while let Err(e) = client.get_connection() {
+        assert!(began.elapsed() < PATIENCE, "{e}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    (node, [(); 2].map(|()| client.get_connection().unwrap()))
+}
+
+fn say(node: &mut Connection, words: &str) -> redis::RedisResult<String> {
+    let words = words.replace("ID", &"1".repeat(40));
+    redis::Cmd::new().arg(words.split(' ').collect::<Vec<_>>()).query(node)
+}
+
+fn is_fenced(node: &mut Connection, words: &str) -> bool {
+    say(node, words).is_err_and(|e| e.code().unwrap() == "FENCED")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_node_obeys_a_former_leader_once_it_has_heard_a_later_one() {
+    let (world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
+    let mut nodes = ["0", "1"].map(|name| start_node(&home.path().join(name)));
+    // Under one name the Lease is taken at once, while its last holder is still sure of it.
+    let settings = LeaseSettings {
+        namespace: "default".into(),
+        name: "holdfast".into(),
+        identity: "operator".into(),
+        duration: PATIENCE,
+        renew_deadline: PATIENCE,
+        retry_period: PATIENCE,
+    };
+    let mut leaders: Vec<Leadership> = vec![acquire(&world.client, &settings).await];
+    let (mut orders, mut runs, mut refused) = (ORDERS.iter().cycle(), 0, 0);
+    let interleavings = (0..=u16::MAX).filter(|turns| turns.count_ones() == 8);
+    for turns in interleavings.step_by(if is_all_asked_for() { 1 } else { 97 }) {
+        let (mut steps, mut has_heard_later) = ([FORMER.iter(), LATER.iter()], [false; 2]);
+        for who in (0..16).map(|turn| usize::from(turns >> turn & 1)) {
+            match *steps[who].next().unwrap() {
+                Acquire => leaders.push(acquire(&world.client, &settings).await),
+                Look => {
+                    let tokens = nodes.iter_mut().map(|(_, links)| {
+                        let state = say(&mut links[who], "HOLDFAST STATE").unwrap();
+                        serde_json::from_str::<NodeState>(&state).unwrap().fence_token
+                    });
+                    // The real one gives up after a failure; this one tries its luck.
+                    let _ = leaders[who].raise_above(tokens.max().unwrap()).await;
+                }
+                Fence(at) => {
+                    let fence = format!("HOLDFAST FENCE {}", leaders[who].show_token());
+                    has_heard_later[at] |= !is_fenced(&mut nodes[at].1[who], &fence) && who == 1;
+                }
+                Order(at) => {
+                    let (order, is_stale) =
+                        (orders.next().unwrap(), who == 0 && has_heard_later[at]);
+                    let was_fenced = is_fenced(&mut nodes[at].1[who], order);
+                    assert_eq!(was_fenced, is_stale, "{order} of {who} in {turns:016b}");
+                    refused += usize::from(is_stale);
+                }
+            }
+        }
+        leaders.remove(0);
+        runs += 1;
+    }
+    assert!(refused > 0);
+    println!("two leaders: {runs} interleavings, {refused} stale orders, every one refused");
+}

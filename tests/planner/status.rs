@@ -1,0 +1,75 @@
+//! What the status says over the course of a job.
+
+use holdfast::api::{Operation, RedisClusterStatus};
+use holdfast::plan::{Step, plan};
+use holdfast::report::{Outcome, report};
+use serde_json::{Value, json};
+
+use crate::world::World;
+
+/// Every status on the way to this wish.
+fn statuses(world: &mut World, spec: Value) -> Vec<RedisClusterStatus> {
+    world.spec = spec;
+    let mut all: Vec<RedisClusterStatus> = Vec::new();
+    while all.last().is_none_or(|status| status.phase != "Ready") {
+        assert!(all.len() < 200, "{:?}", all.last());
+        let (mut object, cluster, observed) = (world.object(), world.cluster(), world.observe());
+        object.status = all.last().cloned();
+        let plan = plan(&cluster, &observed);
+        all.push(report(&object, &cluster, &observed, &plan, &Outcome::default()).status);
+        plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
+        world.tick();
+    }
+    all
+}
+
+fn at_rest(spec: Value) -> World {
+    let mut world = World::new(Value::Null);
+    statuses(&mut world, spec);
+    world.write();
+    world
+}
+
+/// The story: progress was that of the running batch, and began at 0 % every 512 slots.
+#[test]
+fn progress_is_that_of_the_whole_scale_out_and_never_goes_back() {
+    let all = statuses(&mut at_rest(json!({"shards": 2})), json!({"shards": 4}));
+    let told: Vec<Operation> = all.into_iter().filter_map(|status| status.operation).collect();
+    let percents: Vec<i32> = told.iter().filter_map(|told| told.progress_percent).collect();
+    assert!(percents.is_sorted() && percents[0] == 0 && percents.contains(&50), "{percents:?}");
+    let half = told.iter().find(|told| told.progress == "50%").unwrap();
+    assert_eq!((half.slots_total, half.bytes_total, half.bytes_moved), (8192, 8192000, 4096000));
+    assert_eq!((&half.started_at, &*half.eta), (&told[0].started_at, "10s"));
+}
+
+#[test]
+fn options_and_users_are_told_as_in_force_only_when_every_node_has_them() {
+    let mut world = at_rest(json!({"shards": 1}));
+    world.passwords.insert("a".into(), "1".into());
+    let users = json!([{"name": "app", "passwordSecretRefs": [{"name": "a"}]}]);
+    let config = json!({"tcp-backlog": 9, "timeout": 9});
+    let all =
+        statuses(&mut world, json!({"shards": 1, "auth": {"users": users}, "config": config}));
+    let (first, last) = (&all[0], all.last().unwrap());
+    assert_eq!(first.config.as_ref().unwrap().pending_restart, ["tcp-backlog"]);
+    assert!(first.users[0].applied_revision.is_empty());
+    assert!(last.config.is_none() && !last.users[0].applied_revision.is_empty());
+}
+
+#[test]
+fn a_deletion_does_not_wait_for_ever_for_pods_that_never_end() {
+    let storage = json!({"size": "1Gi", "retention": {"whenDeleted": "Delete"}});
+    let mut world = at_rest(json!({"shards": 1, "storage": storage}));
+    world.deleting = true;
+    world.sets.clear();
+    let (cluster, mut observed) = (world.cluster(), world.observe());
+    assert_eq!(plan(&cluster, &observed).steps, []);
+    observed.deleting_for_ms = 300_000;
+    let steps = plan(&cluster, &observed).steps;
+    assert!(matches!(steps[..], [Step::DeleteVolume { .. }, Step::DeleteVolume { .. }]));
+    observed.volumes.iter_mut().for_each(|volume| volume.deleting = true);
+    let plan = plan(&cluster, &observed);
+    let outcome = Outcome { done: plan.steps.clone(), failed: Vec::new() };
+    let events = report(&world.object(), &cluster, &observed, &plan, &outcome).events;
+    assert_eq!(events.last().unwrap().reason, "DeletionTimedOut");
+}
