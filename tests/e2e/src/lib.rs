@@ -6,9 +6,44 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+pub mod api;
+mod leaks;
 pub mod load;
 pub mod redis_nodes;
+pub mod secrets;
+pub mod strike;
 pub mod world;
+
+use std::time::Duration;
 
 pub use load::{Load, Outcome};
 pub use world::{Pod, World};
+
+/// So many rounds at each commit, and so many when `HOLDFAST_CLAIMS` asks for the whole figures.
+pub fn rounds(few: u32, all: u32) -> u32 {
+    if std::env::var_os("HOLDFAST_CLAIMS").is_some() { all } else { few }
+}
+
+/// Median and longest of some times, and then all of them in their order.
+pub fn summary(times: &[Duration]) -> String {
+    let mut sorted = times.to_vec();
+    sorted.sort();
+    let (median, longest) = (sorted[sorted.len() / 2], sorted[sorted.len() - 1]);
+    format!("median {median:.1?}, longest {longest:.1?} of {times:.1?}")
+}
+
+/// A path below the root of the repository.
+pub fn in_repository(path: &str) -> String {
+    format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))
+}
+
+/// A program that cargo has built beside this test.
+pub fn program(name: &str) -> String {
+    let test = std::env::current_exe().expect("a test has a path");
+    test.ancestors().nth(2).expect("it lies in deps").join(name).display().to_string()
+}
+
+/// The tag of a second pair of images on the machines: an earlier version, or the same once more.
+pub fn other_tag() -> String {
+    std::env::var("HOLDFAST_E2E_OTHER_TAG").unwrap_or_else(|_| "other".to_owned())
+}

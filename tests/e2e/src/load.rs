@@ -7,7 +7,7 @@
 //! at least one. Not known here: which shard is being broken.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
@@ -20,10 +20,17 @@ use crate::world::World;
 
 const TIME_OUT: Duration = Duration::from_millis(500);
 
+/// Between two writes of a writer, and so part of every gap. All of Kubernetes shares the processors
+/// with the writers; full speed is for `holdfast-faults`.
+const PAUSE: Duration = Duration::from_millis(2);
+
+static LOADS: AtomicU32 = AtomicU32::new(0);
+
 /// A running load.
 pub struct Load {
     stop: Arc<AtomicBool>,
-    writers: Vec<JoinHandle<Writer>>,
+    /// Each with the moment of its last acknowledged write.
+    writers: Vec<(JoinHandle<Writer>, Arc<Mutex<Instant>>)>,
     addresses: Option<JoinHandle<()>>,
     password: String,
 }
@@ -35,7 +42,7 @@ struct Writer {
     acknowledged: Vec<Acknowledged>,
     unknown: u64,
     refused: BTreeMap<String, u64>,
-    gaps: Vec<(Duration, Duration)>,
+    longest_gap: Duration,
 }
 
 #[derive(Debug, Clone)]
@@ -56,7 +63,7 @@ pub struct Outcome {
     pub lost_ages: Vec<Duration>,
     /// Writes whose connection ended before an answer.
     pub unknown: u64,
-    /// Error answers by their first word, redirects included.
+    /// Error answers by their first word, redirects included; `(closed)` for a connection.
     pub refused: BTreeMap<String, u64>,
     /// Longest time between two acknowledged writes, per writer.
     pub longest_gaps: Vec<Duration>,
@@ -86,15 +93,26 @@ impl Load {
                 }
             })
         };
-        let writers: Vec<_> = (0..writers)
-            .map(|number| {
-                let key = key_in_slot(number * (16384 / writers) + 7);
+        // Keys of its own: reading the lists of earlier loads again would take ever longer.
+        let load = LOADS.fetch_add(1, Ordering::Relaxed);
+        let slots = (0..writers).map(|number| number * (16384 / writers) + 8192 / writers);
+        let keys: Vec<String> = slots.map(|slot| format!("{}{load}", key_in_slot(slot))).collect();
+        let writers: Vec<_> = keys
+            .into_iter()
+            .map(|key| {
                 let (stop, addresses) = (Arc::clone(&stop), Arc::clone(&addresses));
                 let password = password.clone();
-                spawn(move || write(key, &password, &stop, &addresses))
+                let last_ok = Arc::new(Mutex::new(Instant::now()));
+                let shown = Arc::clone(&last_ok);
+                (spawn(move || write(key, &password, &stop, &addresses, &last_ok)), shown)
             })
             .collect();
         Self { stop, writers, addresses: Some(watcher), password }
+    }
+
+    /// Every writer has had a write acknowledged after that moment.
+    pub fn has_written_since(&self, moment: Instant) -> bool {
+        self.writers.iter().all(|(_, last_ok)| *last_ok.lock().unwrap() > moment)
     }
 
     /// Nothing more is written.
@@ -116,7 +134,7 @@ impl Load {
             watcher.join().expect("the watcher ends");
         }
         let mut outcome = Outcome::default();
-        for writer in self.writers.drain(..) {
+        for (writer, _) in self.writers.drain(..) {
             let writer = writer.join().expect("a writer ends");
             let stored = stored_list(world, cluster, &self.password, &writer.key);
             outcome.add(&writer, &stored, broken);
@@ -126,6 +144,19 @@ impl Load {
     }
 }
 
+/// Does something to the cluster `cache` under load. What the machine does to all pods meanwhile is
+/// seen by as many writers to the cluster `control`, which is left alone.
+pub fn beside_control<T>(
+    world: &World,
+    writers: u16,
+    job: impl FnOnce() -> T,
+) -> (T, [Outcome; 2]) {
+    let loads = ["cache", "control"].map(|name| (name, Load::start(world, name, writers)));
+    let done = job();
+    loads.iter().for_each(|(_, load)| load.stop());
+    (done, loads.map(|(name, load)| load.finish(world, name, &[])))
+}
+
 impl Outcome {
     fn add(&mut self, writer: &Writer, stored: &[String], broken: &[(Instant, Instant)]) {
         self.acknowledged += writer.acknowledged.len() as u64;
@@ -133,7 +164,7 @@ impl Outcome {
         for (word, count) in &writer.refused {
             *self.refused.entry(word.clone()).or_insert(0) += count;
         }
-        self.longest_gaps.push(writer.gaps.iter().map(|gap| gap.1).max().unwrap_or_default());
+        self.longest_gaps.push(writer.longest_gap);
         let mut seen = std::collections::BTreeSet::new();
         self.doubled += stored.iter().filter(|id| !seen.insert(*id)).count() as u64;
         for write in &writer.acknowledged {
@@ -145,6 +176,18 @@ impl Outcome {
             let age = next.map(|(from, _)| from.saturating_duration_since(write.at));
             self.lost_ages.push(age.unwrap_or(Duration::MAX));
         }
+    }
+
+    /// Panics unless every acknowledged write is there, once.
+    pub fn assert_kept(&self) {
+        assert!(self.acknowledged > 0 && self.lost == 0 && self.doubled == 0, "{self}");
+    }
+
+    /// Panics also when a writer has met any error but a redirect. A reply that only came too late
+    /// for a writer is the machine's, and shows as a gap.
+    pub fn assert_unharmed(&self) {
+        self.assert_kept();
+        assert!(self.refused.keys().all(|word| word == "MOVED"), "{self}");
     }
 
     /// The longest gap of any writer.
@@ -188,20 +231,23 @@ fn current(world: &World, cluster: &str) -> Vec<String> {
     pods.filter(|pod| !pod.ip.is_empty()).map(|pod| format!("{}:6379", pod.ip)).collect()
 }
 
-fn write(key: String, password: &str, stop: &AtomicBool, addresses: &Addresses) -> Writer {
-    let start = Instant::now();
+fn write(
+    key: String,
+    password: &str,
+    stop: &AtomicBool,
+    addresses: &Addresses,
+    last_ok: &Mutex<Instant>,
+) -> Writer {
     let mut writer = Writer {
         key,
         acknowledged: Vec::new(),
         unknown: 0,
         refused: BTreeMap::new(),
-        gaps: Vec::new(),
+        longest_gap: Duration::ZERO,
     };
     let mut next_address = 0;
-    let mut last_ok = Instant::now();
     let mut connection: Option<Connection> = None;
-    // Lists outlive a load: ids of the next one must not be mistaken for those of this one.
-    let mut id = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos() as u64);
+    let mut id = 0;
     while !stop.load(Ordering::Relaxed) {
         let Some(open) = connection.as_mut() else {
             connection = any_connection(addresses, &mut next_address, password);
@@ -213,16 +259,15 @@ fn write(key: String, password: &str, stop: &AtomicBool, addresses: &Addresses) 
         match answer {
             Ok(position) => {
                 let now = Instant::now();
-                writer.gaps.push((last_ok - start, now - last_ok));
+                let before = std::mem::replace(&mut *last_ok.lock().unwrap(), now);
+                writer.longest_gap = writer.longest_gap.max(now - before);
                 writer.acknowledged.push(Acknowledged { id, position, at: now });
-                last_ok = now;
-                sleep(Duration::from_micros(500));
+                sleep(PAUSE);
             }
             Err(error) => connection = after_error(&mut writer, &error, password),
         }
     }
-    let end = Instant::now();
-    writer.gaps.push((last_ok - start, end - last_ok));
+    writer.longest_gap = writer.longest_gap.max(last_ok.lock().unwrap().elapsed());
     writer
 }
 
@@ -233,6 +278,9 @@ fn after_error(
 ) -> Option<Connection> {
     let Some(code) = error.code() else {
         writer.unknown += 1;
+        if !error.is_timeout() {
+            *writer.refused.entry("(closed)".to_owned()).or_insert(0) += 1;
+        }
         return None;
     };
     *writer.refused.entry(code.to_owned()).or_insert(0) += 1;

@@ -5,11 +5,25 @@
 //! `KUBECONFIG` a test says that it is skipped; with `HOLDFAST_E2E=required` it fails instead.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use crate::api::API;
+use crate::leaks;
+use crate::redis_nodes::role;
+
+/// Where the chart is installed.
+pub const OPERATORS: &str = "holdfast-system";
+
+/// Far more than anything here takes; nothing is measured by it.
+pub const PATIENCE: Duration = Duration::from_mins(3);
+
+/// A wish whose keys outlive its pods.
+pub const DURABLE: &str = "shards: 3\nstorage: {size: 1Gi}\npersistence: {mode: aof}";
 
 /// The namespace of one test; removed when the test passes.
 pub struct World {
@@ -28,7 +42,9 @@ pub struct Pod {
     pub shard: u32,
     /// Kubernetes' uid of this incarnation.
     pub uid: String,
-    /// The Ready condition.
+    /// Its container runs.
+    pub runs: bool,
+    /// The Ready condition, unless it is on its way out.
     pub ready: bool,
     /// The Kubernetes node that it runs on; empty before it is placed.
     pub machine: String,
@@ -46,6 +62,7 @@ impl World {
         let namespace = format!("e2e-{promise}-{:x}", std::process::id());
         let world = Self { namespace };
         run("kubectl", &["create", "namespace", &world.namespace], None);
+        leaks::hold_logs();
         Some(world)
     }
 
@@ -78,6 +95,7 @@ impl World {
         self.wait_ready(name, Duration::from_secs(120));
         let took = start.elapsed();
         println!("{name}: Ready {:.1} s after apply", took.as_secs_f64());
+        leaks::mark_passwords(self);
         took
     }
 
@@ -126,8 +144,56 @@ impl World {
 
     /// The `RedisCluster` object as JSON.
     pub fn object(&self, name: &str) -> Option<Value> {
-        let shown = self.try_kubectl(&["get", "rediscluster", name, "-o", "json"]);
-        serde_json::from_slice(&shown.stdout).ok()
+        API.get(&self.path_of(name))
+    }
+
+    /// Where the API server has a cluster.
+    pub fn path_of(&self, name: &str) -> String {
+        format!("/apis/holdfast.dev/v1alpha1/namespaces/{}/redisclusters/{name}", self.namespace)
+    }
+
+    /// Merges this into the wish.
+    pub fn edit(&self, name: &str, spec: Value) {
+        let patch = json!({ "spec": spec });
+        let (code, answer) =
+            API.ask("PATCH", &self.path_of(name), "merge-patch+json", &patch).unwrap();
+        assert_eq!(code, 200, "{answer}");
+    }
+
+    /// Edits, and tells how long it took until the cluster was Ready again.
+    pub fn change(&self, name: &str, spec: Value) -> Duration {
+        let began = Instant::now();
+        self.edit(name, spec);
+        self.wait_ready(name, 5 * PATIENCE);
+        began.elapsed()
+    }
+
+    /// Waits until every pod answers and stays, and the cluster is Ready: after a fault the status
+    /// alone may still be the one from before it.
+    pub fn wait_whole(&self, name: &str, password: &str) {
+        self.wait(&format!("{name} is whole"), PATIENCE, || {
+            let answers = |pod: &Pod| pod.ready && role(&pod.ip, password).is_some();
+            let whole = self.pods(name).iter().filter(|pod| answers(pod)).count();
+            let all = self.object(name)?["status"]["nodesReady"] == format!("{whole}/{whole}");
+            (all && self.is_ready(name)).then_some(())
+        });
+    }
+
+    /// Force-deletes all pods of these clusters, and waits until as many others run.
+    pub fn replace_all_pods(&self, names: &[&str]) {
+        let pods = || names.iter().flat_map(|name| self.pods(name)).collect::<Vec<_>>();
+        let before = pods();
+        let all = format!("holdfast.dev/cluster in ({})", names.join(","));
+        self.kubectl(&["delete", "pod", "-l", &all, "--grace-period=0", "--force", "--wait=false"]);
+        self.wait("all pods are new and run", PATIENCE, || {
+            let is_new = |pod: &&Pod| pod.runs && before.iter().all(|old| old.uid != pod.uid);
+            (pods().iter().filter(is_new).count() == before.len()).then_some(())
+        });
+    }
+
+    /// Cuts a pod off, heals it or the like, by the tool of that name.
+    pub fn do_to_pod(&self, tool: &str, pod: &str) {
+        run(&fault_tool(tool), &["pod", &format!("{}/{pod}", self.namespace)], None);
     }
 
     /// The generated password of the default user.
@@ -139,11 +205,10 @@ impl World {
 
     /// The cluster's pods, in order of their names.
     pub fn pods(&self, name: &str) -> Vec<Pod> {
-        let selector = format!("holdfast.dev/cluster={name}");
-        let shown = self.try_kubectl(&["get", "pods", "-l", &selector, "-o", "json"]);
-        let Ok(list) = serde_json::from_slice::<Value>(&shown.stdout) else { return Vec::new() };
-        let items = list.get("items").and_then(Value::as_array).cloned().unwrap_or_default();
-        let mut pods: Vec<Pod> = items.iter().map(pod).collect();
+        let selector = format!("labelSelector=holdfast.dev/cluster%3D{name}");
+        let list = API.get(&format!("/api/v1/namespaces/{}/pods?{selector}", self.namespace));
+        let list = list.unwrap_or_default();
+        let mut pods: Vec<Pod> = list["items"].as_array().into_iter().flatten().map(pod).collect();
         pods.sort();
         pods
     }
@@ -170,16 +235,18 @@ impl World {
 
     /// How often the container of this pod was started again.
     pub fn restarts_of(&self, pod: &str) -> u64 {
-        let path = "jsonpath={.status.containerStatuses[0].restartCount}";
-        let shown = self.try_kubectl(&["get", "pod", pod, "-o", path]);
-        text(&shown.stdout).trim().parse().unwrap_or(0)
+        self.container(pod)["restartCount"].as_u64().unwrap_or(0)
+    }
+
+    /// What the kubelet says of a pod's first container; null without one.
+    fn container(&self, pod: &str) -> Value {
+        let pod = API.get(&format!("/api/v1/namespaces/{}/pods/{pod}", self.namespace));
+        pod.unwrap_or_default()["status"]["containerStatuses"][0].clone()
     }
 
     /// Whether the container of this pod runs, as the kubelet says.
     pub fn is_running(&self, pod: &str) -> bool {
-        let path = "jsonpath={.status.containerStatuses[0].state.running.startedAt}";
-        let shown = self.try_kubectl(&["get", "pod", pod, "-o", path]);
-        shown.status.success() && !shown.stdout.is_empty()
+        self.container(pod)["state"]["running"].is_object()
     }
 
     /// Who holds a Lease; none while nobody does.
@@ -192,16 +259,14 @@ impl World {
 
     /// Id of the container that runs or waits in a pod; none while there is none.
     pub fn container_id(&self, pod: &str) -> Option<String> {
-        let path = "jsonpath={.status.containerStatuses[0].state.running.startedAt}\
-                    {.status.containerStatuses[0].containerID}";
-        let shown = self.try_kubectl(&["get", "pod", pod, "-o", path]);
-        let id = text(&shown.stdout);
-        (shown.status.success() && !id.is_empty()).then_some(id)
+        let container = self.container(pod);
+        Some(format!("{}{}", container["state"]["running"], container["containerID"].as_str()?))
     }
 
-    /// Deletes the namespace and all in it. Call it last: a failed test leaves its world to look
-    /// at.
+    /// Looks for passwords that have leaked, then deletes the namespace and all in it. Call it
+    /// last: a failed test leaves its world to look at.
     pub fn end(self) {
+        leaks::assert_none(&self);
         let args = ["delete", "namespace", &self.namespace, "--wait=false"];
         run("kubectl", &args, None);
     }
@@ -211,6 +276,17 @@ impl World {
 pub fn fault_tool(name: &str) -> String {
     let folder = std::env::var("HOLDFAST_FAULTS").expect("HOLDFAST_FAULTS names the tools");
     format!("{folder}/{name}")
+}
+
+/// Crashes a machine, restarts it or the like, by the tool of that name.
+pub fn do_to_machine(tool: &str, machine: &str) {
+    run(&fault_tool(tool), &["node", machine], None);
+}
+
+/// Files below `/var` of all machines, where the fault tools keep them.
+pub fn on_machines(pattern: &str) -> Vec<PathBuf> {
+    let state = PathBuf::from(std::env::var("KUBECONFIG").unwrap()).with_file_name("node*");
+    glob::glob(state.join(pattern).to_str().unwrap()).unwrap().flatten().collect()
 }
 
 fn pod(item: &Value) -> Pod {
@@ -225,7 +301,8 @@ fn pod(item: &Value) -> Pod {
         ip: word("/status/podIP"),
         shard: word("/metadata/labels/holdfast.dev~1shard").parse().unwrap_or(0),
         uid: word("/metadata/uid"),
-        ready,
+        runs: item.pointer("/status/containerStatuses/0/state/running").is_some(),
+        ready: ready && item["metadata"]["deletionTimestamp"].is_null(),
         machine: word("/spec/nodeName"),
     }
 }

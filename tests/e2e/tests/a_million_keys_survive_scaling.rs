@@ -1,13 +1,15 @@
 //! Promise: a million keys of mixed types, written by redis-py's cluster client and checksummed on
-//! its side, and every write acknowledged meanwhile, survive 3 -> 5 -> 3 shards.
+//! its side, and every write acknowledged meanwhile, survive 3 -> 5 -> 3 -> 10 -> 3 shards.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 use std::time::{Duration, Instant};
 
+use holdfast_e2e::load::beside_control;
 use holdfast_e2e::redis_nodes::keys_on_primaries;
 use holdfast_e2e::world::run;
-use holdfast_e2e::{Load, World};
+use holdfast_e2e::{World, rounds, summary};
+use serde_json::json;
 
 #[test]
 fn a_million_keys_survive_scaling_out_and_in_under_writes() {
@@ -25,23 +27,10 @@ fn a_million_keys_survive_scaling_out_and_in_under_writes() {
         said
     };
     let filled = million("fill");
-    // What the machine does to all pods is told from what scaling does by a cluster left alone.
-    world.create("control", "shards: 3\nreplicasPerShard: 1");
-    let control = Load::start(&world, "control", 6);
-    let load = Load::start(&world, "cache", 6);
-    scale(&world, 5);
-    scale(&world, 3);
-    control.stop();
-    let outcome = load.finish(&world, "cache", &[]);
-    let control = control.finish(&world, "control", &[]);
-    println!(
-        "{} % of the control's writes; longest gap {:.0?}, the control's {:.0?}",
-        100 * outcome.acknowledged / control.acknowledged,
-        outcome.longest_gap(),
-        control.longest_gap()
-    );
-    assert_eq!(outcome.lost, 0, "{outcome}");
-    assert_eq!(outcome.doubled, 0, "{outcome}");
+    world.create("control", "shards: 3");
+    let pauses: Vec<Duration> = (0..rounds(1, 10)).map(|_| out_and_in(&world, 5)).collect();
+    println!("3-5-3, longest gap beyond the control's: {}", summary(&pauses));
+    out_and_in(&world, 10);
     assert_eq!(filled, million("check"), "the checksum of all keys and values");
     let found = keys_on_primaries(&world, "cache", &password);
     let twice = found.values().filter(|copies| **copies != 1).count();
@@ -51,10 +40,13 @@ fn a_million_keys_survive_scaling_out_and_in_under_writes() {
     world.end();
 }
 
-fn scale(world: &World, shards: u32) {
-    let start = Instant::now();
-    world.kubectl(&["scale", "rediscluster/cache", &format!("--replicas={shards}")]);
-    world.wait_ready("cache", Duration::from_secs(900));
-    let pods = world.pods("cache").len();
-    println!("scaled to {shards} shards ({pods} pods) in {:.0?}", start.elapsed());
+/// Gives the longest gap beyond the control's.
+fn out_and_in(world: &World, shards: u32) -> Duration {
+    let scale = |shards| world.change("cache", json!({ "shards": shards }));
+    let (took, [outcome, control]) = beside_control(world, 6, || [shards, 3].map(scale));
+    let share = 100 * outcome.acknowledged / control.acknowledged;
+    println!("3-{shards}-3 in {took:.0?}, {share} % of the control's writes");
+    outcome.assert_kept();
+    assert!(share >= 70);
+    outcome.longest_gap().saturating_sub(control.longest_gap())
 }

@@ -6,15 +6,13 @@
 use std::time::Duration;
 
 use holdfast_e2e::world::run;
-use holdfast_e2e::{Load, World};
+use holdfast_e2e::{Load, World, program};
 
 /// Runs the plugin that cargo has built beside this test.
 fn holdfast(world: &World, args: &[&str]) -> String {
-    let test = std::env::current_exe().expect("a test has a path");
-    let plugin = test.ancestors().nth(2).expect("it lies in deps").join("kubectl-holdfast");
     let mut all = vec!["--namespace", &world.namespace];
     all.extend_from_slice(args);
-    run(plugin.to_str().expect("a path is text"), &all, None)
+    run(&program("kubectl-holdfast"), &all, None)
 }
 
 #[test]

@@ -4,11 +4,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::{Load, World};
+use holdfast_e2e::strike::strike;
+use holdfast_e2e::{Load, Pod, World, summary};
 
 #[test]
 fn three_shards_fail_over_ten_times() {
@@ -35,35 +35,18 @@ fn kill_primaries(promise: &str, shards: u16, times: u32) {
     let password = world.password("cache");
     let mut gaps = Vec::new();
     for round in 0..times {
-        let shard = round % u32::from(shards);
-        let load = Load::start(&world, "cache", shards);
-        sleep(Duration::from_secs(3));
-        let victim = primary(&world, "cache", &password, shard).expect("the shard has a primary");
-        let killed_at = if round % 2 == 0 {
-            world.kill(&victim.name)
-        } else {
-            let now = Instant::now();
-            let is_forced = shards >= 3 || round % 4 == 1;
-            let force: &[&str] = if is_forced { &["--grace-period=0", "--force"] } else { &[] };
-            world.kubectl(&[&["delete", "pod", &victim.name], force].concat());
-            now
+        let harm = |victim: &Pod| {
+            if round % 2 == 0 {
+                world.kill(&victim.name);
+            } else {
+                let is_forced = shards >= 3 || round % 4 == 1;
+                let force: &[&str] = if is_forced { &["--grace-period=0", "--force"] } else { &[] };
+                world.kubectl(&[&["delete", "pod", &victim.name], force].concat());
+            }
         };
-        world.wait("another pod leads", Duration::from_secs(30), || {
-            primary(&world, "cache", &password, shard).filter(|pod| pod.name != victim.name)
-        });
-        let led_at = Instant::now();
-        sleep(Duration::from_secs(1));
-        let outcome = load.finish(&world, "cache", &[(killed_at, led_at)]);
-        let gap = outcome.longest_gap();
-        println!("{promise} round {round}: {} without writes for {gap:?}", victim.name);
-        gaps.push(gap);
-        assert_eq!(outcome.lost_older_than(Duration::from_secs(1)), 0, "{outcome}");
-        assert_eq!(outcome.doubled, 0, "{outcome}");
-        world.wait_ready("cache", Duration::from_secs(60));
+        gaps.push(strike(&world, round, harm, |_| ()));
     }
-    gaps.sort();
-    let median = gaps.get(gaps.len() / 2).copied().unwrap_or_default();
-    println!("{promise}: unavailability of the shard, median {median:?}, all {gaps:?}");
+    println!("{promise}: unavailability of the shard, {}", summary(&gaps));
     if shards >= 3 {
         spread_again(&world, &password, shards);
     }

@@ -1,22 +1,21 @@
 //! Promise: with volumes and `fsync: always` no acknowledged write is lost when a primary is
-//! killed, its machine crashes, or all pods go at once. `HOLDFAST_E2E_EPISODES` says how often.
+//! killed, its machine crashes, or all pods go at once.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 use std::time::{Duration, Instant};
 
-use holdfast_e2e::redis_nodes::{primary, role};
-use holdfast_e2e::world::{Pod, fault_tool, run};
-use holdfast_e2e::{Load, World};
+use holdfast_e2e::redis_nodes::primary;
+use holdfast_e2e::world::{PATIENCE, do_to_machine};
+use holdfast_e2e::{Load, World, rounds};
 
-const PATIENCE: Duration = Duration::from_secs(180);
 /// Clients write for so long to the whole cluster before each fault.
 const CALM: Duration = Duration::from_secs(1);
 
 #[test]
 fn no_acknowledged_write_is_lost_to_kills_crashed_machines_and_the_loss_of_all_pods() {
     let Some(world) = World::new("volumes") else { return };
-    let episodes = std::env::var("HOLDFAST_E2E_EPISODES").map_or(3, |text| text.parse().unwrap());
+    let episodes = rounds(3, 24);
     world.create(
         "cache",
         "shards: 3\nstorage: {size: 1Gi}\npersistence: {mode: aof, fsync: always}",
@@ -33,27 +32,20 @@ fn no_acknowledged_write_is_lost_to_kills_crashed_machines_and_the_loss_of_all_p
                 "primary killed"
             }
             1 => {
-                run(&fault_tool("crash"), &["node", &victim.machine], None);
+                do_to_machine("crash", &victim.machine);
                 // Long enough for an election, where the others are a majority.
                 std::thread::sleep(3 * CALM);
-                run(&fault_tool("restart"), &["node", &victim.machine], None);
+                do_to_machine("restart", &victim.machine);
                 "machine crashed"
             }
             _ => {
-                let all = "holdfast.dev/cluster=cache";
-                world.kubectl(&["delete", "pod", "-l", all, "--grace-period=0", "--force"]);
+                world.replace_all_pods(&["cache"]);
                 "all pods deleted"
             }
         };
-        world.wait("all pods answer", PATIENCE, || {
-            let answers = |pod: &&Pod| pod.ready && role(&pod.ip, &password).is_some();
-            (world.pods("cache").iter().filter(answers).count() == 6).then_some(())
-        });
-        world.wait_ready("cache", PATIENCE);
+        world.wait_whole("cache", &password);
         println!("episode {episode}, {fault}: whole after {:.1?}", began.elapsed());
     }
-    let outcome = load.finish(&world, "cache", &[]);
-    assert!(outcome.acknowledged > 0);
-    assert_eq!((outcome.lost, outcome.doubled), (0, 0), "{outcome}");
+    load.finish(&world, "cache", &[]).assert_kept();
     world.end();
 }

@@ -1,0 +1,70 @@
+//! An API server asked through `kubectl proxy`.
+//!
+//! A kubectl for each look would take the processor from the pods whose pauses are measured.
+//! Not known here: what is asked.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use serde_json::Value;
+
+/// That which `KUBECONFIG` names.
+pub static API: LazyLock<Api> = LazyLock::new(|| Api::of(&std::env::var("KUBECONFIG").unwrap()));
+
+/// The way to one API server.
+pub struct Api {
+    address: String,
+    _proxy: Child,
+}
+
+/// A program that is told to end when the [`Child`] is dropped or this process ends, however: its
+/// input is closed then.
+pub fn tethered(words: &[&str]) -> Child {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#""$@" & exec >&-; read -r _; kill $!"#, "sh"]).args(words);
+    shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
+}
+
+impl Api {
+    /// That of this kubeconfig.
+    pub fn of(kubeconfig: &str) -> Self {
+        let mut proxy = tethered(&["kubectl", "proxy", "--port=0", "--kubeconfig", kubeconfig]);
+        let mut serving = String::new();
+        BufReader::new(proxy.stdout.as_mut().unwrap()).read_line(&mut serving).unwrap();
+        let address = serving.split_whitespace().last().expect("the proxy starts").to_owned();
+        Self { address, _proxy: proxy }
+    }
+
+    /// What is at a path; `None` when nothing is, or nobody answers.
+    pub fn get(&self, path: &str) -> Option<Value> {
+        let (code, answer) = self.ask("GET", path, "json", &Value::Null)?;
+        (code == 200).then_some(answer)
+    }
+
+    /// Code and body of the answer. `media` is the body's type, without `application/`.
+    pub fn ask(&self, method: &str, path: &str, media: &str, body: &Value) -> Option<(u16, Value)> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let request = format!(
+            "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/{media}\r\n\
+             Content-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let (code, answer) = http(&self.address, &request)?;
+        Some((code, serde_json::from_str(&answer).unwrap_or_default()))
+    }
+}
+
+/// One exchange of HTTP/1.0, whose answer ends with the connection.
+pub(crate) fn http(address: &str, request: &str) -> Option<(u16, String)> {
+    let stream = TcpStream::connect_timeout(&address.parse().ok()?, Duration::from_secs(1));
+    let mut stream = stream.ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).ok()?;
+    let (head, body) = answer.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+}

@@ -1,0 +1,90 @@
+//! No password shows anywhere: every test ends with a search for all that it has used.
+//!
+//! The log of a pod goes with the pod, so each is held open from the moment when it appears.
+//! Not known here: what a test is about.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read;
+use std::path::PathBuf;
+use std::sync::{Mutex, Once};
+use std::time::Duration;
+
+use crate::api::{API, http};
+use crate::world::{OPERATORS, World, on_machines, text};
+
+static PASSWORDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static LOGS: Mutex<BTreeMap<PathBuf, File>> = Mutex::new(BTreeMap::new());
+
+/// From now on no log gets away.
+pub(crate) fn hold_logs() {
+    static BEGUN: Once = Once::new();
+    BEGUN.call_once(|| {
+        std::thread::spawn(|| {
+            loop {
+                open_logs();
+                std::thread::sleep(Duration::from_secs(1));
+            }
+        });
+    });
+}
+
+fn open_logs() {
+    for path in on_machines("log/pods/*/*/*.log") {
+        if let Ok(file) = File::open(&path) {
+            LOGS.lock().unwrap().entry(path).or_insert(file);
+        }
+    }
+}
+
+/// Remembers the passwords that the namespace has now.
+pub(crate) fn mark_passwords(world: &World) {
+    let all = r#"go-template={{range .items}}{{range $key, $value := .data}}
+        {{if eq $key "password" "control-password"}}{{base64decode $value}}{{end}}{{end}}{{end}}"#;
+    let found = world.kubectl(&["get", "secrets", "-o", all]);
+    PASSWORDS.lock().unwrap().extend(found.split_whitespace().map(str::to_owned));
+}
+
+/// Panics when a log, an event, an object, a metric, an argument or a variable has a password.
+pub(crate) fn assert_none(world: &World) {
+    mark_passwords(world);
+    let kinds = "redisclusters,events,pods,statefulsets,configmaps,services";
+    let objects = [(kinds.to_owned(), world.kubectl(&["get", kinds, "-o", "json"]))];
+    let metrics = [metrics(OPERATORS, 8080), metrics(&world.namespace, 9121)].concat();
+    for places in [objects.to_vec(), logs(), metrics, processes()] {
+        assert!(!places.is_empty(), "logs, metrics or processes are out of reach");
+        for (place, text) in places {
+            let shows = PASSWORDS.lock().unwrap().iter().any(|password| text.contains(password));
+            assert!(!shows, "a password shows in {place}");
+        }
+    }
+}
+
+fn logs() -> Vec<(String, String)> {
+    open_logs();
+    let read = |(path, mut file): (PathBuf, File)| {
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes).unwrap();
+        (path.display().to_string(), text(&bytes))
+    };
+    std::mem::take(&mut *LOGS.lock().unwrap()).into_iter().map(read).collect()
+}
+
+fn metrics(namespace: &str, port: u16) -> Vec<(String, String)> {
+    let pods = API.get(&format!("/api/v1/namespaces/{namespace}/pods")).unwrap();
+    let scraped = pods["items"].as_array().unwrap().iter().filter_map(|pod| {
+        let address = format!("{}:{port}", pod["status"]["podIP"].as_str()?);
+        let (_, metrics) = http(&address, "GET /metrics HTTP/1.0\r\n\r\n")?;
+        Some((address, metrics))
+    });
+    scraped.collect()
+}
+
+fn processes() -> Vec<(String, String)> {
+    let ours = glob::glob("/proc/[0-9]*").unwrap().flatten().filter_map(|process| {
+        let read = |file| std::fs::read(process.join(file)).ok().map(|bytes| text(&bytes));
+        let words = read("cmdline").filter(|words| words.starts_with("/holdfast"))?;
+        Some((process.display().to_string(), words + &read("environ")?))
+    });
+    ours.collect()
+}

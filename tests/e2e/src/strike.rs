@@ -1,0 +1,35 @@
+//! One fault at one primary, under load, from a whole cluster to a whole cluster.
+//!
+//! Not known here: what the fault is.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use crate::redis_nodes::primary;
+use crate::world::PATIENCE;
+use crate::{Load, Pod, World};
+
+/// What was acknowledged so long before a fault has reached the replica.
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// Harms a primary of the cluster `cache`, another shard's in each round, and mends the harm when
+/// the shard takes writes again. Gives the longest time without them; panics when a write is lost
+/// outside of the asynchronous window.
+pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), mend: impl Fn(&Pod)) -> Duration {
+    let password = world.password("cache");
+    let shards = world.object("cache").unwrap()["spec"]["shards"].as_u64().unwrap() as u32;
+    let leader = || primary(world, "cache", &password, round % shards);
+    let load = Load::start(world, "cache", shards as u16);
+    sleep(2 * WINDOW);
+    let (victim, began) = (world.wait("a primary", PATIENCE, leader), Instant::now());
+    harm(&victim);
+    world.wait("another pod leads", PATIENCE, || leader().filter(|pod| pod.name != victim.name));
+    let led_at = Instant::now();
+    world.wait("every writer writes", PATIENCE, || load.has_written_since(led_at).then_some(()));
+    load.stop();
+    mend(&victim);
+    world.wait_whole("cache", &password);
+    let outcome = load.finish(world, "cache", &[(began, led_at)]);
+    assert_eq!((outcome.lost_older_than(WINDOW), outcome.doubled), (0, 0), "{outcome}");
+    outcome.longest_gap()
+}

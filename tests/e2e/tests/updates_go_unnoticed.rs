@@ -1,0 +1,49 @@
+//! Promise: images change, forward and back, without an error or a lost write; a bad one stops at
+//! the first pod and is taken back without a hand.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
+
+use holdfast_e2e::load::beside_control;
+use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::{Load, World, other_tag, rounds, summary};
+use serde_json::json;
+
+#[test]
+fn images_roll_forward_and_back_under_load() {
+    let Some(world) = World::new("rolls") else { return };
+    world.create("cache", "shards: 3");
+    world.create("control", "shards: 3\nreplicasPerShard: 0");
+    let (mut times, mut gaps, mut beyond) = (Vec::new(), Vec::new(), Vec::new());
+    for round in 0..rounds(2, 20) {
+        let before = world.pods("cache");
+        let image = json!({"image": {"tag": (round % 2 == 0).then(other_tag)}});
+        let (took, [outcome, control]) = beside_control(&world, 3, || world.change("cache", image));
+        outcome.assert_unharmed();
+        assert!(world.pods("cache").iter().zip(before).all(|(new, old)| new.uid != old.uid));
+        times.push(took);
+        let noise = control.longest_gap();
+        beyond.extend(outcome.longest_gaps.iter().map(|gap| gap.saturating_sub(noise)));
+        gaps.extend(outcome.longest_gaps);
+    }
+    println!("an update: {}", summary(&times));
+    println!("a shard without writes: {}", summary(&gaps));
+    println!("beyond the control: {}", summary(&beyond));
+    world.end();
+}
+
+#[test]
+fn a_bad_image_takes_one_replica_and_is_taken_back() {
+    let Some(world) = World::new("bad-image") else { return };
+    world.create("cache", "shards: 3");
+    let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
+    world.edit("cache", json!({"image": {"tag": "missing"}}));
+    world.wait("the status tells why it has stopped", PATIENCE, || {
+        let object = world.object("cache")?;
+        object["status"]["operation"]["step"].as_str()?.contains("ImagePull").then_some(())
+    });
+    println!("taken back in {:.1?}", world.change("cache", json!({"image": {"tag": null}})));
+    let untouched = world.pods("cache").into_iter().filter(|pod| before.contains(pod));
+    assert_eq!(untouched.count(), 5);
+    load.finish(&world, "cache", &[]).assert_unharmed();
+    world.end();
+}
