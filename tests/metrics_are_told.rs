@@ -26,6 +26,11 @@ helm upgrade holdfast charts/holdfast --namespace holdfast-system --reset-then-r
 Without it, `charts/holdfast/files` has the alerts and the dashboard as files. Nodes call what
 redis_exporter has, too, by its names, so that dashboards for Redis work; each target carries
 `holdfast_dev_cluster` and `holdfast_dev_shard` from its pod's labels.
+
+![The dashboard's panels while a cluster scales out and loses a pod](dashboard.png)
+
+The dashboard's own queries and layout, drawn from a Prometheus by `tests/alerts/picture.py`; Grafana's
+style differs.
 ";
 
 fn root() -> PathBuf {
