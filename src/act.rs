@@ -101,7 +101,10 @@ impl ActError {
     /// Why, for whoever says what failed himself.
     fn cause(&self) -> String {
         match self {
-            Self::Api { source, .. } => source.to_string(),
+            Self::Api { source, .. } => match source.as_ref() {
+                ::kube::Error::Api(refusal) => refusal.message.clone(),
+                other => other.to_string(),
+            },
             Self::Node { source, .. } => source.to_string(),
             Self::Token { source, .. } => source.to_string(),
             Self::Deadline { .. } => "no answer in time".to_owned(),

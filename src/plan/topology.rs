@@ -42,6 +42,8 @@ pub(crate) struct Heard {
     pub(crate) id: NodeId,
     /// The pod that it lived in: shard and ordinal.
     pub(crate) place: Option<(u16, u16)>,
+    /// Where members know it to be.
+    pub(crate) addresses: BTreeSet<String>,
     /// Its shard, from its pod, its primary or its replicas.
     pub(crate) shard: Option<u16>,
     pub(crate) primary_id: Option<NodeId>,
@@ -229,6 +231,7 @@ fn hearsay(cluster_name: &str, members: &BTreeMap<NodeId, Member<'_>>) -> BTreeM
         let about = heard.entry(*id).or_insert_with(|| Heard {
             id: *id,
             place: None,
+            addresses: BTreeSet::new(),
             shard: None,
             primary_id: None,
             boot_id: String::new(),
@@ -248,6 +251,7 @@ fn hearsay(cluster_name: &str, members: &BTreeMap<NodeId, Member<'_>>) -> BTreeM
         }
         let name = peer.hostname.split('.').next().unwrap_or_default();
         about.place = about.place.or_else(|| parse_pod_name(cluster_name, name));
+        about.addresses.insert(peer.address.clone());
         about.offset = about.offset.max(peer.offset);
         about.fail |= peer.fail;
         about.connected |= peer.connected;

@@ -7,10 +7,10 @@
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use k8s_openapi::jiff::Timestamp;
 
-use super::conditions::Facts;
+use super::conditions::{Facts, NEEDS_A_PERSON};
 use super::{Outcome, date};
 use crate::api::{Operation, RedisClusterStatus};
-use crate::plan::even_shares;
+use crate::plan::{WaitingFor, even_shares};
 use crate::plan::topology::Member;
 
 /// `None` at rest. `revision` is what every pod shall be made from.
@@ -25,7 +25,9 @@ pub(super) fn operation(
     let before = standing.operation.clone().filter(|_| is_same_wish).unwrap_or_default();
     let started_at = before.started_at.parse().map(Timestamp::as_millisecond);
     let started_at_ms = started_at.unwrap_or(now_ms / 1000 * 1000);
-    let waited = plan.waiting_on.first().map(ToString::to_string);
+    // What a person can do something about, before all that only follows from it.
+    let cause = facts.waiting(NEEDS_A_PERSON).or(facts.waiting(&[WaitingFor::ProofOfDeath]));
+    let waited = cause.or(plan.waiting_on.first()).map(ToString::to_string);
     let failure = outcome.failed.first().map(|(step, error)| format!("failed to {step}: {error}"));
     let mut operation = Operation {
         kind: kind.to_owned(),
