@@ -8,14 +8,16 @@
 //! cluster: a process that dies is noticed when its sockets close, long before the kubelet tells.
 //! Not known here: what the commands mean, and whether they should be sent.
 
+mod connection;
+
+pub(crate) use connection::Connection;
+
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Cmd, ProtocolVersion, RedisConnectionInfo, Value};
-use tokio::net::{TcpStream, ToSocketAddrs};
+use redis::{Cmd, Value};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::observe::watch::ClusterKey;
@@ -94,7 +96,7 @@ pub enum LinkError {
 }
 
 struct Link {
-    connection: MultiplexedConnection,
+    connection: Connection,
     used: Instant,
     password: String,
 }
@@ -114,15 +116,15 @@ impl Links {
     /// Sends a command that changes nothing, and gives the reply.
     pub async fn ask(&self, at: &Endpoint, password: &str, cmd: &Cmd) -> Result<Value, LinkError> {
         let ask = async {
-            if let Some(mut kept) = self.kept(at, password) {
-                match send(&mut kept, at, cmd).await {
+            if let Some(kept) = self.kept(at, password) {
+                match send(&kept, at, cmd).await {
                     // The pod may have a new container, at the same address.
                     Err(LinkError::Broken { .. }) => self.drop_link(at),
                     other => return other,
                 }
             }
-            let mut fresh = self.connect(at, password).await?;
-            send(&mut fresh, at, cmd).await
+            let fresh = self.connect(at, password).await?;
+            send(&fresh, at, cmd).await
         };
         self.in_time(at, ask).await
     }
@@ -139,7 +141,7 @@ impl Links {
     ) -> Result<Value, LinkError> {
         let order = async {
             let kept = match self.kept(at, password) {
-                Some(mut kept) => match introduce(&mut kept, at, token, node_id).await {
+                Some(kept) => match introduce(&kept, at, token, node_id).await {
                     Ok(()) => Some(kept),
                     Err(LinkError::Broken { .. }) => {
                         self.drop_link(at);
@@ -149,15 +151,15 @@ impl Links {
                 },
                 None => None,
             };
-            let mut connection = match kept {
+            let connection = match kept {
                 Some(kept) => kept,
                 None => {
-                    let mut fresh = self.connect(at, password).await?;
-                    introduce(&mut fresh, at, token, node_id).await?;
+                    let fresh = self.connect(at, password).await?;
+                    introduce(&fresh, at, token, node_id).await?;
                     fresh
                 }
             };
-            send(&mut connection, at, cmd).await
+            send(&connection, at, cmd).await
         };
         self.in_time(at, order).await
     }
@@ -181,35 +183,26 @@ impl Links {
         self.lock().remove(at);
     }
 
-    fn kept(&self, at: &Endpoint, password: &str) -> Option<MultiplexedConnection> {
+    fn kept(&self, at: &Endpoint, password: &str) -> Option<Connection> {
         let mut open = self.lock();
         let link = open.get_mut(at).filter(|link| link.password == password)?;
         link.used = Instant::now();
         Some(link.connection.clone())
     }
 
-    async fn connect(
-        &self,
-        at: &Endpoint,
-        password: &str,
-    ) -> Result<MultiplexedConnection, LinkError> {
+    async fn connect(&self, at: &Endpoint, password: &str) -> Result<Connection, LinkError> {
         let address = at.socket();
         let broken = |e: redis::RedisError| LinkError::Broken { address, reason: e.to_string() };
-        let user = RedisConnectionInfo::default()
-            .set_username(CONTROL_USER)
-            .set_password(password)
-            .set_protocol(ProtocolVersion::RESP2)
-            .set_skip_set_lib_name();
-        let (connection, driver) = log_in(address, &user).await.map_err(broken)?;
         let (cluster, news) = (at.cluster.clone(), self.broken.clone());
         let made = Instant::now();
-        tokio::spawn(async move {
-            driver.await;
+        let when_over = move || {
             if made.elapsed() >= NEWS_AGE_MIN {
                 // Nobody listens only when the operator ends.
                 let _ = news.send(cluster);
             }
-        });
+        };
+        let login = [CONTROL_USER, password];
+        let connection = Connection::open(address, &login, when_over).await.map_err(broken)?;
         let now = Instant::now();
         let mut open = self.lock();
         open.retain(|_, link| now.duration_since(link.used) < IDLE_MAX);
@@ -225,21 +218,10 @@ impl Links {
     }
 }
 
-/// Connects to a node. The connection lives while the second value is polled.
-pub(crate) async fn log_in(
-    address: impl ToSocketAddrs,
-    user: &RedisConnectionInfo,
-) -> redis::RedisResult<(MultiplexedConnection, impl Future<Output = ()> + Send + 'static)> {
-    let config = AsyncConnectionConfig::new().set_response_timeout(Some(DEADLINE));
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    MultiplexedConnection::new_with_config(user, stream, config).await
-}
-
 /// Says by which token commands come, and makes sure that the right node listens. Both each time:
 /// what was remembered could belong to a connection that broke.
 async fn introduce(
-    connection: &mut MultiplexedConnection,
+    connection: &Connection,
     at: &Endpoint,
     token: u64,
     node_id: &str,
@@ -259,14 +241,9 @@ async fn introduce(
     }
 }
 
-async fn send(
-    connection: &mut MultiplexedConnection,
-    at: &Endpoint,
-    cmd: &Cmd,
-) -> Result<Value, LinkError> {
+async fn send(connection: &Connection, at: &Endpoint, cmd: &Cmd) -> Result<Value, LinkError> {
     let address = at.socket();
-    let reply = connection.send_packed_command(cmd).await;
-    reply.and_then(Value::extract_error).map_err(|e| {
+    connection.ask(cmd).await.map_err(|e| {
         if e.is_io_error() || e.is_connection_dropped() || e.is_timeout() {
             LinkError::Broken { address, reason: e.to_string() }
         } else if e.code() == Some("FENCED") {

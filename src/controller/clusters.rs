@@ -11,16 +11,18 @@
 //! A plan that comes back is no change: orders that are given again and again in vain, even in
 //! turns, grow rarer, and then not even an event hurries them by more than a second.
 //!
-//! Clusters do not wait for each other. Not known here: what a look does.
+//! Looks that nothing has asked for, and those at clusters that are being made, take turns: a
+//! hundred at once would take many times the memory, and the allocator keeps it. For all others
+//! clusters do not wait for each other. Not known here: what a look does.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::act::Told;
 use crate::metrics::{ClusterLabels, ConditionLabels};
@@ -28,6 +30,7 @@ use crate::observe::Memory;
 use crate::observe::watch::ClusterKey;
 use crate::plan::Plan;
 use crate::reconcile::{Pass, ReconcileError, reconcile};
+use crate::validate::fnv64;
 use crate::world::{World, now_ms};
 
 /// Time to the next look while something has just changed.
@@ -45,13 +48,17 @@ const BREATH: Duration = Duration::from_millis(20);
 /// The same while steps are repeated in vain.
 const BREATH_IN_VAIN: Duration = Duration::from_secs(1);
 
+/// Looks without hurry that run at once, and after how long a slow one lets the next begin.
+const TURNS: usize = 2;
+const TURN_MAX: Duration = Duration::from_millis(200);
+
 /// Plans that are remembered, to see that one comes back.
 const RECENT: usize = 4;
 
 /// Keeps a task for each cluster that somebody wakes. Never ends by itself.
 pub(super) async fn keep_all(world: &Arc<World>, mut woken: mpsc::UnboundedReceiver<ClusterKey>) {
     let mut bells: BTreeMap<ClusterKey, Arc<Notify>> = BTreeMap::new();
-    let mut tasks = JoinSet::new();
+    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Semaphore::new(TURNS)));
     loop {
         tokio::select! {
             key = woken.recv() => {
@@ -61,7 +68,7 @@ pub(super) async fn keep_all(world: &Arc<World>, mut woken: mpsc::UnboundedRecei
                 } else if world.shelves.clusters.get(&key, &key.name).is_some() {
                     let bell = Arc::new(Notify::new());
                     bells.insert(key.clone(), Arc::clone(&bell));
-                    tasks.spawn(keep(Arc::clone(world), key, bell));
+                    tasks.spawn(keep(Arc::clone(world), key, bell, Arc::clone(&turns)));
                 }
             }
             Some(ended) = tasks.join_next() => match ended {
@@ -82,14 +89,29 @@ pub(super) async fn keep_all(world: &Arc<World>, mut woken: mpsc::UnboundedRecei
 }
 
 /// Looks at one cluster again and again, until there is no such object.
-async fn keep(world: Arc<World>, key: ClusterKey, bell: Arc<Notify>) -> ClusterKey {
+async fn keep(
+    world: Arc<World>,
+    key: ClusterKey,
+    bell: Arc<Notify>,
+    turns: Arc<Semaphore>,
+) -> ClusterKey {
     let (mut memory, mut told) = (Memory::default(), Told::default());
     let mut pace = Pace::default();
+    let mut hurry = Hurry::None;
     loop {
+        let turn = match hurry {
+            Hurry::Now => None,
+            Hurry::WhenWoken => tokio::select! {
+                turn = turns.acquire() => turn.ok(),
+                () = bell.notified() => None,
+            },
+            Hurry::None => turns.acquire().await.ok(),
+        };
         let started = Instant::now();
-        let result = reconcile(&world, &key, &mut memory, &mut told).await;
+        let look = Box::pin(reconcile(&world, &key, &mut memory, &mut told));
+        let result = in_turn(turn, look).await;
         count(&world, &key, &result, started.elapsed());
-        let wait = match &result {
+        let wait = match result {
             Ok(None) => break,
             Ok(Some(pass)) => pace.after(&pass.plan, memory.is_settling() || told.pending, started),
             Err(e) => {
@@ -101,19 +123,50 @@ async fn keep(world: Arc<World>, key: ClusterKey, bell: Arc<Notify>) -> ClusterK
             }
         };
         sleep_until(started + pace.breath()).await;
-        tokio::select! {
-            () = bell.notified() => {}
-            () = sleep_until(Instant::now() + wait) => {}
-        }
+        let is_woken = timeout(wait, bell.notified()).await.is_ok();
+        hurry = if is_being_made(&world, &key) {
+            Hurry::None
+        } else if is_woken || !pace.recent.is_empty() {
+            Hurry::Now
+        } else {
+            Hurry::WhenWoken
+        };
     }
     forget(&world, &key);
     key
 }
 
+/// Whether a look waits for its turn.
+enum Hurry {
+    None,
+    /// Until something wakes the cluster.
+    WhenWoken,
+    Now,
+}
+
+/// It has never been Ready.
+fn is_being_made(world: &World, key: &ClusterKey) -> bool {
+    let object = world.shelves.clusters.get(key, &key.name);
+    let status = object.as_ref().and_then(|object| object.status.as_ref());
+    status.is_none_or(|status| status.phase == "Creating")
+}
+
+/// A look that waits for silent nodes gives its turn away meanwhile.
+async fn in_turn<T>(turn: Option<SemaphorePermit<'_>>, look: impl Future<Output = T>) -> T {
+    let mut look = std::pin::pin!(look);
+    let quick = timeout(TURN_MAX, &mut look).await;
+    drop(turn);
+    match quick {
+        Ok(done) => done,
+        Err(_) => look.await,
+    }
+}
+
 /// How soon to look again.
 #[derive(Default)]
 struct Pace {
-    recent: VecDeque<Plan>,
+    /// Hashes of plans; a plan itself has whole manifests.
+    recent: VecDeque<u64>,
     unchanged_since: Option<Instant>,
     errors_since: Option<Instant>,
     breath: Duration,
@@ -128,8 +181,9 @@ impl Pace {
             *self = Self::default();
             return if soon { SOON } else { AT_REST };
         }
-        if !self.recent.contains(plan) {
-            self.recent.push_back(plan.clone());
+        let hash = fnv64(format!("{plan:?}").as_bytes());
+        if !self.recent.contains(&hash) {
+            self.recent.push_back(hash);
             if self.recent.len() > RECENT {
                 self.recent.pop_front();
             }

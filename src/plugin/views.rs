@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use redis::aio::MultiplexedConnection;
-use redis::{RedisConnectionInfo, Value};
+use redis::Value;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
@@ -22,7 +21,7 @@ use tokio::time::timeout;
 use super::table::{Tone, cell, plain, table};
 use super::{PluginError, Session};
 use crate::api::RedisCluster;
-use crate::link::log_in;
+use crate::link::{CONTROL_USER, Connection};
 use crate::resources::{CONTROL_PORT, SecretPurpose};
 
 /// Longest wait for a node, the way to it included.
@@ -101,10 +100,10 @@ fn parse(text: &str) -> (BTreeMap<String, Told>, BTreeSet<String>) {
     (nodes, places)
 }
 
-async fn ask(connection: &mut MultiplexedConnection, words: &[&str]) -> Result<String, String> {
+async fn ask(connection: &Connection, words: &[&str]) -> Result<String, String> {
     let mut cmd = redis::cmd(words.first().copied().unwrap_or_default());
     cmd.arg(words.get(1..).unwrap_or_default());
-    match connection.send_packed_command(&cmd).await.and_then(Value::extract_error) {
+    match connection.ask(&cmd).await {
         Ok(Value::BulkString(text)) => Ok(String::from_utf8_lossy(&text).into_owned()),
         Ok(Value::VerbatimString { text, .. }) => Ok(text),
         Ok(other) => Err(format!("{words:?} was answered with {other:?}")),
@@ -116,14 +115,12 @@ async fn ask(connection: &mut MultiplexedConnection, words: &[&str]) -> Result<S
 async fn look(
     name: &str,
     address: &str,
-    user: &RedisConnectionInfo,
+    user: &[&str],
 ) -> Result<(View, BTreeSet<String>), String> {
     let asked = async {
-        let (mut connection, driver) = log_in(address, user).await.map_err(|e| e.to_string())?;
-        let driver = tokio::spawn(driver);
-        let nodes = ask(&mut connection, &["CLUSTER", "NODES"]).await?;
-        let info = ask(&mut connection, &["CLUSTER", "INFO"]).await?;
-        driver.abort();
+        let connection = Connection::open(address, user, || ()).await.map_err(|e| e.to_string())?;
+        let nodes = ask(&connection, &["CLUSTER", "NODES"]).await?;
+        let info = ask(&connection, &["CLUSTER", "INFO"]).await?;
         let (nodes, places) = parse(&nodes);
         let ok = info.contains("cluster_state:ok");
         Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, places))
@@ -133,10 +130,8 @@ async fn look(
 
 /// Views of all nodes of which the one at this address tells.
 pub(super) async fn of_address(address: &str) -> Result<Vec<View>, PluginError> {
-    let mut user = RedisConnectionInfo::default();
-    if let Some(password) = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty()) {
-        user = user.set_password(password);
-    }
+    let password = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty());
+    let user = Vec::from_iter(password.as_deref());
     let first = look(address, address, &user).await;
     let (_, places) = first.map_err(|e| PluginError::Views(format!("{address}: {e}")))?;
     let mut views = Vec::new();
@@ -155,10 +150,7 @@ pub(super) async fn of_cluster(
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let secret = SecretPurpose::Internal;
     let password = session.password(&secret.secret_name(&name), secret.key()).await?;
-    let user = RedisConnectionInfo::default()
-        .set_username(crate::link::CONTROL_USER)
-        .set_password(password)
-        .set_skip_set_lib_name();
+    let user = [CONTROL_USER, &password];
 
     let mut views = Vec::new();
     for pod in session.pods(&name).await? {

@@ -125,9 +125,7 @@ impl Operator {
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), pass));
             }
         });
-        // The program as it ships has neither the embedded Kubernetes nor the node in it.
-        let program = std::env::var("HOLDFAST_OPERATOR").unwrap_or(crate::HOLDFAST.to_owned());
-        let mut command = Command::new(program);
+        let mut command = Command::new(crate::HOLDFAST);
         command
             .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])
             .env_clear();

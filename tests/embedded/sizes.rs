@@ -32,7 +32,8 @@ async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
          them not the program's file"
     );
     assert_eq!(writes, 0);
-    assert!(!is_all_asked_for() || (rate <= 0.1 && resident <= 30.0));
+    // The file has the embedded Kubernetes and the node in it, which the image has not.
+    assert!(!is_all_asked_for() || (rate <= 0.1 && own <= 30.0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,83 @@
+//! A connection to a node that holds no buffer between two exchanges.
+//!
+//! The operator keeps one to every pod, and nearly all of them are idle: with the `redis` crate's
+//! own, at 21 kB each, they were more than half of its memory. Requests and replies are the
+//! crate's. Not known here: whom it speaks with.
+
+use std::io;
+
+use redis::{Cmd, RedisResult, Value};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpStream, ToSocketAddrs};
+use tokio::sync::{mpsc, oneshot};
+
+use super::DEADLINE;
+
+type Exchange = (Vec<u8>, oneshot::Sender<RedisResult<Value>>);
+
+/// Clones share the socket, which is closed with the last of them.
+#[derive(Clone)]
+pub(crate) struct Connection(mpsc::UnboundedSender<Exchange>);
+
+impl Connection {
+    /// Connects, and logs in by the words of AUTH unless there are none. `when_over` is called when
+    /// the connection has ended, also where nobody asked anything.
+    pub(crate) async fn open(
+        address: impl ToSocketAddrs,
+        login: &[&str],
+        when_over: impl FnOnce() + Send + 'static,
+    ) -> RedisResult<Self> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (sender, exchanges) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            serve(stream, exchanges).await;
+            when_over();
+        });
+        let connection = Self(sender);
+        if !login.is_empty() {
+            connection.ask(redis::cmd("AUTH").arg(login)).await?;
+        }
+        Ok(connection)
+    }
+
+    /// The reply to one command; an error of the node is an error.
+    pub(crate) async fn ask(&self, cmd: &Cmd) -> RedisResult<Value> {
+        let (answer, reply) = oneshot::channel();
+        // What cannot be sent is dropped, and the reply's end tells so.
+        let _ = self.0.send((cmd.get_packed_command(), answer));
+        let reply = reply.await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
+        reply?.extract_error()
+    }
+}
+
+async fn serve(mut stream: TcpStream, mut exchanges: mpsc::UnboundedReceiver<Exchange>) {
+    let mut unasked = [0];
+    loop {
+        let next = tokio::select! {
+            next = exchanges.recv() => next,
+            // A node says nothing unasked: this is the end of the connection.
+            _ = stream.peek(&mut unasked) => None,
+        };
+        let Some((request, answer)) = next else { return };
+        // An order whose sender has given up is not given late.
+        if answer.is_closed() {
+            continue;
+        }
+        let reply = Box::pin(exchange(&mut stream, &request)).await;
+        let is_broken = reply.is_err();
+        if answer.send(reply).is_err() || is_broken {
+            return;
+        }
+    }
+}
+
+#[expect(clippy::default_trait_access, reason = "the decoder's type is of a crate below `redis`")]
+async fn exchange(stream: &mut TcpStream, request: &[u8]) -> RedisResult<Value> {
+    let reply = async {
+        stream.write_all(request).await?;
+        redis::parse_redis_value_async(&mut Default::default(), stream).await
+    };
+    // Later than whoever asks gives up, so that this is not taken for a broken connection.
+    tokio::time::timeout(2 * DEADLINE, reply).await.map_err(io::Error::from)?
+}
