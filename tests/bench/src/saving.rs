@@ -74,8 +74,16 @@ pub fn measure(
 ) -> Result<(), Failure> {
     let keys = Keys::new(bytes as usize / KEY_BYTES, false);
     let (beside, free) = (cores.1.to_string(), sched_getaffinity(None)?);
-    let logged =
-        ["--bgsave_cpulist", &beside, "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"];
+    let logged = [
+        "--bgsave_cpulist",
+        &beside,
+        "--bio_cpulist",
+        &beside,
+        "--appendonly",
+        "yes",
+        "--auto-aof-rewrite-percentage",
+        "0",
+    ];
     let mut server = program.start_with(&logged)?;
     let (mut client, mut random) = (server.client()?, Random(1));
     for key in keys.iter() {
@@ -94,6 +102,8 @@ pub fn measure(
     let control = program.beside(2).start()?;
     pin_this_process(cores.1)?;
     server.pin_first_thread(cores.0)?;
+    // A hypervisor takes processors away one by one: on another the control would not notice.
+    control.pin_first_thread(cores.0)?;
     let rest_bytes = server.rss_bytes()?;
     let mut bench = Bench { program, keys, server, control, clients, is_ours, rest_bytes };
     table("save", runs, || bench.save())?;
