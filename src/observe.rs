@@ -28,6 +28,9 @@ use crate::resources::SecretPurpose;
 use crate::world::{World, now_ms};
 use watch::ClusterKey;
 
+/// For so long after a node has fallen silent a failover may be under way.
+const HURRY_MS: u64 = 5000;
+
 /// What came of a pass.
 pub struct Seen {
     /// Which cluster.
@@ -102,11 +105,21 @@ pub async fn observe(
     let control_password = passwords.of(SecretPurpose::Internal);
     observed.objects.extend(passwords.facts);
     references::observe(world, key, &object, memory, &mut observed).await?;
-    observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
-    kube::fill_in_zones(world, &mut observed.pods, memory).await;
     if let Some(password) = &control_password {
         nodes::ask_all(world, key, &mut observed.pods, password, memory).await;
     }
+    // No failover waits for what can as well be read later.
+    let is_just_silent =
+        |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..HURRY_MS });
+    if !observed.pods.iter().any(is_just_silent) {
+        memory.add_ons.look(world, key).await;
+        kube::learn_zones(world, &observed.pods, memory).await;
+    }
+    for pod in observed.pods.iter_mut().filter(|pod| pod.zone.is_empty()) {
+        pod.zone = memory.zones.get(&pod.machine).cloned().unwrap_or_default();
+    }
+    observed.objects.extend_from_slice(&memory.add_ons.facts);
+    observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
     let ended = kube::ended_pods(&world.shelves, key);
     memory.digest(&mut observed, ended);
     observed.machines = kube::machines(world, &observed).await;

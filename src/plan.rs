@@ -94,3 +94,14 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     plan.waiting_on.dedup();
     plan
 }
+
+/// What is done although the wish is invalid: a dead primary is replaced, and nothing else. A
+/// mistyped option must not cost a cluster that cannot elect its failover.
+pub fn rescue(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
+    let mut plan = Plan::default();
+    if let Some(context) = Context::new(cluster, observed).filter(|_| !cluster.paused) {
+        failover::failover(&context, &mut plan);
+    }
+    plan.steps.retain(|step| matches!(step, Step::DeclareDead { .. } | Step::Failover { .. }));
+    plan
+}

@@ -253,6 +253,11 @@ impl Session {
         Ok(String::from_utf8_lossy(&password.0).trim_end().to_owned())
     }
 
+    /// What has become of an order, in a sentence.
+    fn say(&self, message: String) {
+        self.print(&serde_json::json!({ "message": message }), || message + "\n");
+    }
+
     fn print(&self, value: &impl serde::Serialize, text: impl FnOnce() -> String) {
         let text = match self.output {
             Output::Table => text(),

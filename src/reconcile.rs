@@ -6,9 +6,9 @@
 use crate::act::{self, ActError, Told};
 use crate::observe::watch::ClusterKey;
 use crate::observe::{self, Memory, ObserveError};
-use crate::plan::{Plan, plan};
+use crate::plan::{Plan, plan, rescue};
 use crate::report::{report, report_invalid};
-use crate::validate::validate;
+use crate::validate::sift;
 use crate::world::World;
 
 /// Why a pass ended early. What was done until then stays; the next pass goes on from there.
@@ -39,21 +39,18 @@ pub async fn reconcile(
     told: &mut Told,
 ) -> Result<Option<Pass>, ReconcileError> {
     let Some(seen) = observe::observe(world, key, memory).await? else { return Ok(None) };
-    let validated = match world.shelves.fault_of(key) {
-        Some(fault) => Err(vec![fault]),
-        None => validate(&seen.object, &world.defaults),
+    let (cluster, faults) = sift(&seen.object, &world.defaults);
+    let (plan, faults) = match world.shelves.fault_of(key) {
+        Some(unreadable) => (Plan::default(), vec![unreadable]),
+        None if faults.is_empty() => (plan(&cluster, &seen.observed), faults),
+        None => (rescue(&cluster, &seen.observed), faults),
     };
-    let cluster = match validated {
-        Ok(cluster) => cluster,
-        Err(errors) => {
-            let reported = report_invalid(&seen.object, seen.observed.at_ms, &errors);
-            act::tell(world, &seen, &[], reported, told).await?;
-            return Ok(Some(Pass::default()));
-        }
-    };
-    let plan = plan(&cluster, &seen.observed);
     let outcome = act::act(world, &seen, &plan).await;
-    let reported = report(&seen.object, &cluster, &seen.observed, &plan, &outcome);
+    let reported = if faults.is_empty() {
+        report(&seen.object, &cluster, &seen.observed, &plan, &outcome)
+    } else {
+        report_invalid(&seen.object, seen.observed.at_ms, &faults, &outcome)
+    };
     act::tell(world, &seen, &outcome.done, reported, told).await?;
     Ok(Some(Pass { silent_nodes: seen.silent_nodes(), plan }))
 }

@@ -143,8 +143,13 @@ fn date(at_ms: i64) -> String {
     Timestamp::from_millisecond(at_ms).map(|at| at.to_string()).unwrap_or_default()
 }
 
-/// Reports on an object whose wish does not make sense; nothing else is done about it.
-pub fn report_invalid(object: &RedisCluster, at_ms: i64, errors: &[InvalidSpec]) -> Report {
+/// Reports on an object whose wish does not make sense, and on failovers in spite of that.
+pub fn report_invalid(
+    object: &RedisCluster,
+    at_ms: i64,
+    errors: &[InvalidSpec],
+    outcome: &Outcome,
+) -> Report {
     let standing = object.status.clone().unwrap_or_default();
     let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
     let generation = object.metadata.generation.unwrap_or_default();
@@ -164,7 +169,7 @@ pub fn report_invalid(object: &RedisCluster, at_ms: i64, errors: &[InvalidSpec])
     let judged = conditions::merge(&standing.conditions, &[ready], generation, at_ms);
     status.conditions.retain(|old| old.type_ != ConditionType::Ready.as_str());
     status.conditions.splice(0..0, judged);
-    let events = events::events(&standing, &status, &Outcome::default());
+    let events = events::events(&standing, &status, outcome);
     Report { status, events }
 }
 

@@ -183,6 +183,12 @@ pub fn validate(
     object: &RedisCluster,
     defaults: &Defaults,
 ) -> Result<ValidatedCluster, Vec<InvalidSpec>> {
+    let (cluster, faults) = sift(object, defaults);
+    if faults.is_empty() { Ok(cluster) } else { Err(faults) }
+}
+
+/// The faults of an object, and the rest of it. With any fault nothing may be rendered from that.
+pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let mut faults = Faults::default();
     violated_rules(object, None).for_each(|rule| faults.add(rule.path, rule.message));
     let spec = &object.spec;
@@ -245,7 +251,7 @@ pub fn validate(
         deletion_policy: spec.deletion_policy,
         paused: spec.paused,
     };
-    if faults.0.is_empty() { Ok(cluster) } else { Err(faults.0) }
+    (cluster, faults.0)
 }
 
 fn data_loss_policy(spec: &RedisClusterSpec) -> DataLossPolicy {

@@ -187,6 +187,21 @@ pub const RULES: &[Rule] = &[
         },
     },
     Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.tls) || !self.tls.bus || \
+              (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '') == \
+              (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '')",
+        message: "with tls.bus the domain cannot be changed, since nodes check each other by name",
+        field_path: Some(".networking.clusterDomain"),
+        path: "spec.networking.clusterDomain",
+        holds: |new, old| {
+            new.spec.tls.as_ref().is_none_or(|tls| !tls.bus)
+                || old.is_none_or(|old| {
+                    new.spec.networking.cluster_domain == old.spec.networking.cluster_domain
+                })
+        },
+    },
+    Rule {
         // Where nodes cannot elect, a crashed primary is back before anybody has replaced it.
         scope: Scope::Spec,
         cel: "self.persistence.mode != 'snapshot' || self.shards >= 3 || \

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use ::kube::Api;
 use ::kube::api::DynamicObject;
+use tokio::time::timeout;
 
-use super::kube::{BRIEF_DEADLINE, fact, within};
+use super::kube::{BRIEF_DEADLINE, fact};
 use super::watch::ClusterKey;
 use crate::observed::ObjectFact;
 use crate::resources::{Kind, nodes_name};
@@ -20,32 +21,36 @@ const AGE_MAX: Duration = Duration::from_mins(1);
 /// What was found, and when.
 #[derive(Default)]
 pub(super) struct AddOns {
-    facts: Vec<ObjectFact>,
+    pub(super) facts: Vec<ObjectFact>,
     read_at: Option<Instant>,
+    /// The API server has said that there is none.
+    are_absent: bool,
 }
 
 impl AddOns {
-    /// What cannot be read counts as absent: no failover waits for an add-on, and the apply of what
-    /// is wished for tells the reason.
-    pub(super) async fn look(
-        &mut self,
-        world: &World,
-        key: &ClusterKey,
-        was_written: bool,
-    ) -> &[ObjectFact] {
-        let is_old = |at: Instant| !self.facts.is_empty() && at.elapsed() > AGE_MAX;
-        if was_written || self.read_at.is_none_or(is_old) {
-            *self = Self { facts: Vec::new(), read_at: Some(Instant::now()) };
-            let name = nodes_name(&key.name);
-            for kind in [Kind::Certificate, Kind::PodMonitor] {
-                let api: Api<DynamicObject> =
-                    Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
-                if let Ok(mut object) = within(BRIEF_DEADLINE, &name, api.get(&name)).await {
+    /// The operator has written one of them, perhaps.
+    pub(super) fn outdate(&mut self) {
+        self.read_at = None;
+    }
+
+    /// What cannot be read is left out: the apply of what is wished for tells the reason.
+    pub(super) async fn look(&mut self, world: &World, key: &ClusterKey) {
+        if self.read_at.is_some_and(|at| self.are_absent || at.elapsed() < AGE_MAX) {
+            return;
+        }
+        *self = Self { facts: Vec::new(), read_at: Some(Instant::now()), are_absent: true };
+        for kind in [Kind::Certificate, Kind::PodMonitor] {
+            let api: Api<DynamicObject> =
+                Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
+            match timeout(BRIEF_DEADLINE, api.get(&nodes_name(&key.name))).await {
+                Ok(Err(::kube::Error::Api(status))) if matches!(status.code, 403 | 404) => continue,
+                Ok(Ok(mut object)) => {
                     object.metadata.managed_fields = None;
                     self.facts.push(fact(kind, &object));
                 }
+                _ => {}
             }
+            self.are_absent = false;
         }
-        &self.facts
     }
 }

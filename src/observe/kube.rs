@@ -284,20 +284,19 @@ pub(super) async fn machines(world: &World, observed: &Observed) -> BTreeMap<Str
 }
 
 /// Kubernetes before 1.35 does not tell a pod its zone: then its machine is asked, once.
-pub(super) async fn fill_in_zones(world: &World, pods: &mut [PodFact], memory: &mut Memory) {
+pub(super) async fn learn_zones(world: &World, pods: &[PodFact], memory: &mut Memory) {
     if !world.node_access {
         return;
     }
     let nodes: Api<Node> = Api::all(world.client.clone());
     memory.zones.retain(|machine, _| pods.iter().any(|pod| pod.machine == *machine));
-    for pod in pods.iter_mut().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
+    for pod in pods.iter().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
         if !memory.zones.contains_key(&pod.machine) {
             let asked = within(BRIEF_DEADLINE, &pod.machine, nodes.get_opt(&pod.machine));
             let Ok(node) = asked.await else { return };
             let zone = node.and_then(|node| node.labels().get(LABEL_ZONE).cloned());
             memory.zones.insert(pod.machine.clone(), zone.unwrap_or_default());
         }
-        pod.zone = memory.zones.get(&pod.machine).cloned().unwrap_or_default();
     }
 }
 

@@ -78,7 +78,9 @@ pub(super) async fn observe(
     });
     let name = users_name(&key.name);
     let was_written = world.shelves.take_written(key);
-    observed.objects.extend_from_slice(memory.add_ons.look(world, key, was_written).await);
+    if was_written {
+        memory.add_ons.outdate();
+    }
     if was_written || !memory.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
         memory.keep_users(secret.as_ref().map(secret_fact));

@@ -70,7 +70,9 @@ pub(super) fn fate_of(heard: &Heard, topology: &Topology<'_>, observed: &Observe
         }
         // An operator that has died with the machine leaves no memory. That all know the node at
         // this pod's address tells the pod from an earlier one of its name, which may run elsewhere.
-        Some(pod) if machine_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) => {
+        Some(pod)
+            if machine_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) =>
+        {
             by_its_pod(pod, heard, observed)
         }
         Some(pod) => Fate { for_ms: silent_for_ms(pod), ..unknown },

@@ -56,24 +56,23 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     let is_any_held_up = outdated.iter().any(|pod| pod.is_held_up);
     let first = outdated.iter().copied().filter(|pod| pod.is_held_up == is_any_held_up);
     let first: Vec<_> = first.collect();
-    let mut room = context.cluster.update.max_parallel_shards.max(1);
+    let mut deletions = Vec::new();
     for shard in context.shards.iter().copied() {
         let Leader::Member(leader) = context.topology.leader(shard) else { continue };
         let of_shard = first.iter().filter(|pod| pod.shard == shard);
         let is_replica = |pod: &PodFact| pod.uid != leader.pod.uid;
         match of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal)) {
-            Some(pod) if is_replica(pod) => {
-                plan.steps.push(delete(pod, OUTDATED));
-                room -= 1;
-            }
-            // One primary at a time: two elections at once would spoil each other.
+            Some(pod) if is_replica(pod) => deletions.push(delete(pod, OUTDATED)),
+            // One primary at a time, since two elections would spoil each other; and first, so that
+            // the former primaries of these shards go together.
             Some(_) if replace_primary(context, leader, plan) => return,
             _ => {}
         }
-        if room == 0 {
-            return;
+        if deletions.len() >= usize::from(context.cluster.update.max_parallel_shards.max(1)) {
+            break;
         }
     }
+    plan.steps.extend(deletions);
 }
 
 /// Until the StatefulSet has the wished template, a new pod would be made from the old one.

@@ -42,7 +42,7 @@ pub(super) async fn failover(
     let cluster = session.cluster(name).await?;
     let status = cluster.status.clone().unwrap_or_default();
     if leads(&status, pod) {
-        println!("{pod} is the primary of its shard already.");
+        session.say(format!("{pod} is the primary of its shard already."));
         return Ok(());
     }
     let replicas = status.shard_status.iter().flat_map(|shard| &shard.replicas);
@@ -106,7 +106,9 @@ pub(super) async fn approve(
         return Err(PluginError::Order(why));
     }
     if is_uniform(&status) {
-        println!("Every pod of {name} is of the wished revision; nothing waits for approval.");
+        session.say(format!(
+            "Every pod of {name} is of the wished revision; nothing waits for approval."
+        ));
         return Ok(());
     }
     annotate(session, name, ANNOTATION_APPROVED, &status.target_revision).await?;
@@ -124,9 +126,11 @@ fn is_uniform(status: &RedisClusterStatus) -> bool {
 pub(super) async fn pause(session: &Session, name: &str, paused: bool) -> Result<(), PluginError> {
     edit(session, name, json!({"spec": {"paused": paused}})).await?;
     if paused {
-        println!("{name} is paused: nothing is changed and nothing is mended until resume.");
+        session.say(format!(
+            "{name} is paused: nothing is changed and nothing is mended until resume."
+        ));
     } else {
-        println!("{name} is looked after again.");
+        session.say(format!("{name} is looked after again."));
     }
     Ok(())
 }
@@ -151,11 +155,14 @@ pub(super) async fn fence(
             }
         }
         if !wished {
-            println!("{pod} is looked after again.");
+            session.say(format!("{pod} is looked after again."));
         } else if cluster.status.is_some_and(|status| leads(&status, pod)) {
-            println!("{pod} is fenced, and hands over its shard when a replica can take over.");
+            session.say(format!(
+                "{pod} is fenced, and hands over its shard when a replica can take over."
+            ));
         } else {
-            println!("{pod} is fenced: it is neither replaced nor removed until unfence.");
+            session
+                .say(format!("{pod} is fenced: it is neither replaced nor removed until unfence."));
         }
         return Ok(());
     }
@@ -217,7 +224,7 @@ async fn follow(
     is_done: impl Fn(&RedisCluster, &RedisClusterStatus) -> bool,
 ) -> Result<(), PluginError> {
     if patience.is_zero() {
-        println!("Ordered; kubectl holdfast status {name} tells how far it is.");
+        session.say(format!("Ordered; kubectl holdfast status {name} tells how far it is."));
         return Ok(());
     }
     let (began, mut printer) = (Instant::now(), Printer::default());
@@ -228,7 +235,7 @@ async fn follow(
         let status = cluster.status.clone().unwrap_or_default();
         if is_done(&cluster, &status) {
             printer.finish();
-            println!("Done after {:.1} s: {wanted}.", began.elapsed().as_secs_f64());
+            session.say(format!("Done after {:.1} s: {wanted}.", began.elapsed().as_secs_f64()));
             return Ok(());
         }
         has_begun |= status != before;

@@ -286,7 +286,7 @@ fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
     let standing = world.report().status;
     world.object.status = Some(standing.clone());
     let fault = InvalidSpec { path: "spec.maxMemory".into(), message: "is odd".into() };
-    let report = report_invalid(&world.object, 0, &[fault]);
+    let report = report_invalid(&world.object, 0, &[fault], &Outcome::default());
     assert_eq!(condition(&report.status, "Ready"), ("False".into(), "InvalidSpec".into()));
     assert_eq!(condition(&report.status, "SlotsCovered"), condition(&standing, "SlotsCovered"));
     assert_eq!(report.status.cluster_id, standing.cluster_id);

@@ -35,6 +35,7 @@ fn perform(world: &mut World, command: &str) -> String {
     match verb {
         "wish" => world.spec = serde_norway::from_str(rest).unwrap(),
         "plan" => return say(&plan_of(world)),
+        "rescue" => return say(&holdfast::plan::rescue(&world.sifted().0, &world.observe())),
         "step" => step(world),
         "steps" => (0..rest.parse().unwrap()).for_each(|_| step(world)),
         "tick" => world.tick(),

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use holdfast::api::{Carried, RedisCluster};
 use holdfast::observed::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
 use holdfast::resources::pod_name;
-use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, validate};
+use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, sift};
 use holdfast_wire::id::NodeId;
 use serde_json::{Value, json};
 
@@ -168,13 +168,18 @@ impl World {
     }
 
     pub(crate) fn validated(&self) -> Result<ValidatedCluster, Vec<InvalidSpec>> {
+        let (cluster, faults) = self.sifted();
+        if faults.is_empty() { Ok(cluster) } else { Err(faults) }
+    }
+
+    pub(crate) fn sifted(&self) -> (ValidatedCluster, Vec<InvalidSpec>) {
         let defaults = Defaults {
             node_repository: "holdfast/node".into(),
             node_tag: self.operators_tag.clone(),
             operator_namespace: None,
             has_dns: true,
         };
-        validate(&self.object(), &defaults)
+        sift(&self.object(), &defaults)
     }
 
     fn fresh(&mut self) -> u64 {

@@ -296,7 +296,7 @@ spec:
                   clusterDomain:
                     description: |-
                       The DNS domain of this Kubernetes, in which the pods' names end. A change replaces every
-                      pod, one at a time. Default `cluster.local`.
+                      pod, one at a time; with `tls.bus` it is refused. Default `cluster.local`.
                     maxLength: 64
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
@@ -1505,6 +1505,9 @@ spec:
             - fieldPath: .networking.ipFamilies
               message: the family of addresses cannot be changed while the cluster exists
               rule: has(self.networking.ipFamilies) == has(oldSelf.networking.ipFamilies) && (!has(self.networking.ipFamilies) || self.networking.ipFamilies == oldSelf.networking.ipFamilies)
+            - fieldPath: .networking.clusterDomain
+              message: with tls.bus the domain cannot be changed, since nodes check each other by name
+              rule: '!has(self.tls) || !self.tls.bus || (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '''') == (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '''')'
             - fieldPath: .persistence.mode
               message: below three shards an old snapshot would overwrite newer replicas; take aof
               rule: self.persistence.mode != 'snapshot' || self.shards >= 3 || self.replicasPerShard == 0

@@ -23,7 +23,7 @@ pub struct Networking {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint_type: Option<EndpointType>,
     /// The DNS domain of this Kubernetes, in which the pods' names end. A change replaces every
-    /// pod, one at a time. Default `cluster.local`.
+    /// pod, one at a time; with `tls.bus` it is refused. Default `cluster.local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), regex(pattern = DOMAIN))]
     pub cluster_domain: Option<String>,

@@ -72,6 +72,9 @@ fn a_certificate_and_a_pod_monitor_are_asked_for_once_their_kinds_are_known() {
     assert_eq!(ask("CONFIG GET tcp-backlog"), "tcp-backlog\n1024\n");
     assert_eq!(ask("SET k saved"), "OK\n");
     world.kubectl(&["delete", "pods", "--all"]);
+    world.wait("new pods", PATIENCE, || {
+        world.pods("cache").iter().filter(|pod| pod.ready).nth(5).map(drop)
+    });
     world.wait_ready("cache", PATIENCE);
     assert_eq!(ask("GET k"), "saved\n");
     world.end();

@@ -45,7 +45,7 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
         let copy = copy.path().join("holdfast").display().to_string();
         run("cp", &["-r", &chart, &copy], None);
         let definition = format!("{copy}/files/redisclusters.yaml");
-        run("sed", &["-i", "s/ clusterDomain:/ formerly:/", &definition], None);
+        run("sed", &["-i", "s/ maxParallelShards:/ formerly:/", &definition], None);
         copy
     });
     let values: Value = helm(&["get", "values", "holdfast", "-o", "json"]).parse().unwrap();
@@ -59,12 +59,12 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
     world.create("cache", "shards: 3");
     let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
     let present = install(&chart, values["image"]["tag"].as_str().unwrap());
-    assert!(!former.contains(" clusterDomain:") && present.contains(" clusterDomain:"));
+    assert!(!former.contains(" maxParallelShards:") && present.contains(" maxParallelShards:"));
     helm(&["test", "holdfast"]);
     world.wait("the new operator offers its image", PATIENCE, || {
         world.object("cache")?["status"].get("newerNodeImage").map(drop)
     });
-    world.change("cache", json!({"networking": {"clusterDomain": "cluster.local"}}));
+    world.change("cache", json!({"update": {"maxParallelShards": 2}}));
     assert_eq!(world.pods("cache"), before);
     assert!(before.iter().all(|pod| world.restarts_of(&pod.name) == 0));
     load.finish(&world, "cache", &[]).assert_unharmed();
