@@ -5,14 +5,16 @@
 //!           |x x . x . .|           |x x x x x x|     second walk: thin ones are copied from
 //! ```
 //!
-//! The allocator does not tell how full a page is, but addresses do. It fills one page after the
-//! other, so copies gather, and a page that has become full by them is left alone. Moved are
+//! The allocator does not tell how full a page is, but addresses do. Of each size as many pages are
+//! *given up* as the others have room for. The allocator would put the copies right into their
+//! gaps, so a gap that it offers there is *plugged* until the page is empty. Moved are
 //! entries, strings and the blocks of small collections; the nodes of large collections are not.
 //! A count that writes have outdated costs a copy too many or too few, and nothing else.
 //!
 //! Invariant: nothing changes that a client or a cut can see. Not known here: when it is worth it.
 
 use std::collections::BTreeMap;
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 use super::Store;
@@ -26,6 +28,9 @@ const PAGES: [(usize, usize); 2] = [(10 << 10, 64 << 10), (80 << 10, 512 << 10)]
 /// A page is thin while more than this part of it could take further blocks.
 const FREE_PART: usize = 12;
 
+/// Gaps that are plugged for one key before others have their turn.
+const PLUGS_AT_ONCE: usize = 128;
+
 /// How far a defragmentation is.
 #[derive(Debug, Default)]
 pub struct Defrag {
@@ -33,12 +38,29 @@ pub struct Defrag {
     db: usize,
     slot: usize,
     bucket: usize,
-    /// Bytes in use, by the address of their page.
-    pages: BTreeMap<usize, usize>,
+    /// By their addresses.
+    pages: BTreeMap<usize, Page>,
+    /// By the bytes of a block.
+    sizes: BTreeMap<usize, Size>,
     /// Keys that were moved.
     pub moved: u64,
     /// Keys that lay well.
     pub stayed: u64,
+}
+
+#[derive(Debug, Default)]
+struct Page {
+    used_bytes: usize,
+    is_given_up: bool,
+    plugs: Vec<Box<[MaybeUninit<u8>]>>,
+}
+
+/// All pages with blocks of one size, as they were counted.
+#[derive(Debug, Default)]
+struct Size {
+    pages: usize,
+    used_bytes: usize,
+    given_up: usize,
 }
 
 /// An allocation.
@@ -59,7 +81,7 @@ fn blocks(entry: &Entry) -> impl Iterator<Item = Block> + use<> {
     };
     let own = (entry.address().addr(), entry.own_bytes());
     [Some(own), head, body].into_iter().flatten().filter_map(|(address, bytes)| {
-        let (_, page_bytes) = PAGES.into_iter().find(|(most, _)| bytes <= *most)?;
+        let (_, page_bytes) = PAGES.into_iter().find(|(most, _)| (1..=*most).contains(&bytes))?;
         Some(Block { page: address & !(page_bytes - 1), page_bytes, bytes: allocated(bytes) })
     })
 }
@@ -74,30 +96,69 @@ fn copy_of(entry: &Entry) -> Option<Entry> {
 
 impl Defrag {
     fn count(&mut self, entry: &Entry) {
-        blocks(entry).for_each(|block| *self.pages.entry(block.page).or_default() += block.bytes);
-    }
-
-    fn is_thin(&self, block: &Block) -> bool {
-        let used = self.pages.get(&block.page).copied().unwrap_or(block.page_bytes);
-        block.page_bytes.saturating_sub(used) > block.bytes.max(block.page_bytes / FREE_PART)
-    }
-
-    fn visit(&mut self, entry: &mut Entry) {
-        if !self.is_counted {
-            return self.count(entry);
+        for block in blocks(entry) {
+            let page = self.pages.entry(block.page).or_default();
+            if !self.is_counted {
+                let size = self.sizes.entry(block.bytes).or_default();
+                size.pages += usize::from(page.used_bytes == 0);
+                size.used_bytes += block.bytes;
+            }
+            page.used_bytes += block.bytes;
         }
-        let lies_badly = blocks(entry).any(|block| self.is_thin(&block));
+    }
+
+    /// Whether the block's page is given up; a thin one is, as long as the rest has room.
+    fn gives_up(&mut self, block: &Block) -> bool {
+        let counted = self.pages.get_mut(&block.page).zip(self.sizes.get_mut(&block.bytes));
+        let Some((page, size)) = counted else { return false };
+        let room = block.page_bytes / block.bytes * block.bytes;
+        let is_thin = room.saturating_sub(page.used_bytes) > block.bytes.max(room / FREE_PART)
+            && page.used_bytes <= (size.used_bytes / size.pages.max(1)).max(room / 2);
+        let is_spare = size.given_up + size.used_bytes.div_ceil(room) < size.pages;
+        if !page.is_given_up && is_thin && is_spare {
+            page.is_given_up = true;
+            size.given_up += 1;
+        }
+        page.is_given_up
+    }
+
+    /// True once the allocator offers such a block in a page that stays.
+    fn plug_gaps(&mut self, block: &Block) -> bool {
+        for _ in 0..PLUGS_AT_ONCE {
+            let offered = Box::<[u8]>::new_uninit_slice(block.bytes);
+            match self.pages.get_mut(&(offered.as_ptr().addr() & !(block.page_bytes - 1))) {
+                Some(page) if page.is_given_up => page.plugs.push(offered),
+                _ => return true,
+            }
+        }
+        false
+    }
+
+    /// False when the entry has to be visited once more.
+    fn visit(&mut self, entry: &mut Entry) -> bool {
+        if !self.is_counted {
+            self.count(entry);
+            return true;
+        }
+        let lies_badly = blocks(entry).any(|block| self.gives_up(&block));
+        if lies_badly && !blocks(entry).all(|block| self.plug_gaps(&block)) {
+            return false;
+        }
         let Some(copy) = lies_badly.then(|| copy_of(entry)).flatten() else {
             self.stayed += 1;
-            return;
+            return true;
         };
-        for block in blocks(entry) {
-            let used = self.pages.entry(block.page).or_default();
-            *used = used.saturating_sub(block.bytes);
-        }
         self.count(&copy);
+        for block in blocks(entry) {
+            let page = self.pages.entry(block.page).or_default();
+            page.used_bytes = page.used_bytes.saturating_sub(block.bytes);
+            if page.used_bytes == 0 {
+                self.pages.remove(&block.page);
+            }
+        }
         *entry = copy;
         self.moved += 1;
+        true
     }
 }
 
@@ -105,8 +166,12 @@ impl Store {
     /// Goes on with a defragmentation for one bucket, some ten keys; false when it is over.
     pub fn defrag(&mut self, run: &mut Defrag) -> bool {
         let Some(db) = self.dbs.get_mut(run.db) else {
-            run.db = 0;
-            return !std::mem::replace(&mut run.is_counted, true);
+            if run.is_counted {
+                // The plugs that are left, a page at a time.
+                return run.pages.pop_first().is_some();
+            }
+            (run.db, run.is_counted) = (0, true);
+            return true;
         };
         let Some(slot) = db.next_slot(run.slot, false) else {
             (run.db, run.slot, run.bucket) = (run.db + 1, 0, 0);
@@ -120,7 +185,9 @@ impl Store {
         for entry in table.table.bucket_entries_mut(run.bucket) {
             // A copy has no room to spare, where the original may have had some.
             let before = entry.bytes();
-            run.visit(entry);
+            if !run.visit(entry) {
+                return true;
+            }
             table.bytes = table.bytes + entry.bytes() - before;
             self.entry_bytes = self.entry_bytes + entry.bytes() - before;
         }
