@@ -76,9 +76,19 @@ impl Node {
             peer.primary = None;
         }
         self.changed();
+        self.drop_unclaimed(node, slots);
         self.apply_claim(node, config_epoch, slots);
         if self.primary == Some(node) {
             self.ask_anew(config_epoch);
+        }
+    }
+
+    /// An owner's epoch has risen. What it lost while we were away must not rise with it: the claim
+    /// of whoever has these slots now is older, and would be refused for ever.
+    pub(crate) fn drop_unclaimed(&mut self, owner: NodeId, claimed: &SlotSet) {
+        let unclaimed = self.slots.of(owner).difference(claimed);
+        if !unclaimed.is_empty() {
+            self.slots.release(&unclaimed);
         }
     }
 

@@ -95,15 +95,24 @@ pub(crate) struct Reigns {
     /// As a primary: when its data was the shard's for certain. That is when it last had leave to
     /// acknowledge writes, for nobody else had any before.
     led: Option<Millis>,
+    /// Its data is still that of a shard which it has left. This stands in nodes.conf, since a
+    /// next life would take what it finds on the disk for a copy.
+    pub(crate) has_foreign_data: bool,
 }
 
 impl Default for Reigns {
     fn default() -> Self {
-        Self { present: 0, first_here: 0, shared_max: u64::MAX, led: None }
+        Self { present: 0, first_here: 0, shared_max: u64::MAX, led: None, has_foreign_data: false }
     }
 }
 
 impl Reigns {
+    /// At the start of a life.
+    pub(crate) fn of(has_foreign_data: bool) -> Self {
+        let present = u64::from(has_foreign_data);
+        Self { present, first_here: present, has_foreign_data, ..Self::default() }
+    }
+
     /// This node is in another shard from now on, of which it has nothing.
     pub(crate) fn moved(&mut self) {
         let present = self.present + 1;
@@ -124,6 +133,7 @@ impl Node {
     pub(crate) fn begin_own_reign(&mut self) {
         self.reigns.led = self.copy_is_from();
         self.reigns.present += 1;
+        self.reigns.has_foreign_data = false;
         self.reigns.shared_max = u64::MAX;
     }
 
@@ -134,7 +144,10 @@ impl Node {
         if self.is_in_our_shard(primary, replaced) {
             self.reigns.succeeded(offset);
         } else {
+            let has_data =
+                self.reigns.has_foreign_data || self.facts.copy.is_some() || self.facts.offset > 0;
             self.reigns.moved();
+            self.reigns.has_foreign_data = has_data;
         }
     }
 
@@ -152,6 +165,9 @@ impl Node {
     /// News of the data.
     pub(crate) fn replication_told(&mut self, facts: ReplicationFacts) {
         self.facts = facts;
+        if self.copy().is_some() && std::mem::take(&mut self.reigns.has_foreign_data) {
+            self.changed();
+        }
         if self.goes_on_with_primary() {
             self.reigns.shared_max = u64::MAX;
         }

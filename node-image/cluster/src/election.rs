@@ -219,7 +219,11 @@ impl Node {
                 // Fellow replicas rank themselves by our offset, and we by theirs.
                 let primary = self.primary;
                 self.pong_to(|peer| peer.primary == primary);
-                if let (Some(failed), Reason::Failed, false) = (primary, reason, fast) {
+                // What only nodes.conf remembers may be long over, and is no news for others.
+                let is_news = |peer: &Peer| peer.fail_since > self.started;
+                if let (Some(failed), Reason::Failed, false) = (primary, reason, fast)
+                    && self.peers.get(&failed).is_some_and(is_news)
+                {
                     self.broadcast_fail(failed);
                 }
                 self.log(

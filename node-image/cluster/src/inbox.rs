@@ -121,6 +121,9 @@ impl Node {
         if header.config_epoch > peer.config_epoch {
             peer.config_epoch = header.config_epoch;
             peer.epoch_since = now;
+            if header.replica_of.is_none() {
+                self.drop_unclaimed(header.sender, &header.slots);
+            }
             self.changed();
         }
         if header.paused && self.primary == Some(header.sender) {

@@ -163,7 +163,7 @@ impl Node {
             last_vote: None,
             migrate_to: false,
             facts: ReplicationFacts::default(),
-            reigns: Reigns::default(),
+            reigns: Reigns::of(saved.has_foreign_data),
             lame: false,
             health: Health::default(),
             leases: Leases::of(saved.entering),

@@ -54,6 +54,8 @@ pub(crate) struct Saved {
     pub(crate) transit: Transit,
     /// It replaced its primary and had no lease since.
     pub(crate) entering: bool,
+    /// It was given to another shard, and had no copy of that yet.
+    pub(crate) has_foreign_data: bool,
     /// The cluster that the node is a member of; none in a text of a stock server.
     pub(crate) cluster: Option<ClusterId>,
     /// Number of the text; 0 in one that somebody else wrote.
@@ -104,6 +106,7 @@ pub(crate) fn print(node: &Node) -> String {
     let voted = if node.config.is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch };
     text += &format!("vars currentEpoch {} lastVoteEpoch {voted}", node.current_epoch);
     text += if node.leases.entering { " leaseEntry 1" } else { "" };
+    text += if node.reigns.has_foreign_data { " foreignData 1" } else { "" };
     text += &node.transit.words();
     text += &node.cluster.map(|id| format!(" clusterId {id}")).unwrap_or_default();
     text
@@ -198,6 +201,7 @@ fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str>
             "currentEpoch" => saved.current_epoch = value?,
             "lastVoteEpoch" => saved.last_vote_epoch = value?,
             "edition" => saved.edition = value?,
+            "foreignData" => saved.has_foreign_data = value? != 0,
             "leaseEntry" => saved.entering = value? != 0,
             _ => {}
         }

@@ -170,3 +170,21 @@ fn who_follows_its_slots_into_another_shard_has_no_copy_of_it() {
         assert_eq!((net.node(at).copy(), net.node(at).own_offset()), (None, 0), "host {at}");
     }
 }
+
+/// The story: a replica was given to another shard and started anew before its first sync. It took
+/// the old shard's keys on its disk for a copy, and won an election with them.
+#[test]
+fn keys_of_a_former_shard_are_no_copy_after_a_restart_either() {
+    for has_synced in [false, true] {
+        let mut net = Net::cluster(3, 1);
+        net.run(50);
+        (net.hosts[4].has_keys, net.hosts[4].syncs_for_ever) = (true, !has_synced);
+        net.ok(4, ClusterCommand::Replicate(net.id(0)));
+        net.run(500);
+        net.kill(4);
+        net.hosts[4].syncs_for_ever = true;
+        net.start(4);
+        net.run(500);
+        assert_eq!(net.node(4).copy().is_some(), has_synced);
+    }
+}

@@ -115,3 +115,25 @@ fn an_accusation_from_an_earlier_epoch_does_not_fail_a_primary_that_answers() {
         assert_eq!(net.node(0).peers[&accused].failed(), is_believed);
     }
 }
+
+/// The story: a replica came back with its primary marked as failed in nodes.conf, and told all.
+#[test]
+fn a_failure_that_is_only_remembered_is_not_told_again() {
+    let mut net = Net::cluster(3, 1);
+    let primary = net.id(0).to_string();
+    net.kill(3);
+    let mark = |line: &str| {
+        let flags = if line.starts_with(&primary) { " master,fail " } else { " master " };
+        line.replace(" master ", flags) + "\n"
+    };
+    net.hosts[3].disk = net.hosts[3].disk.as_ref().map(|text| text.lines().map(mark).collect());
+    (net.hosts[3].has_keys, net.hosts[3].syncs_for_ever) = (false, true);
+    net.cut.extend([(0, 3), (1, 3)]);
+    net.start(3);
+    net.run(200);
+    net.hosts[3].held.loaded();
+    net.run(1000);
+    let accuses =
+        |(_, at, packet): &(_, usize, Packet)| *at == 3 && matches!(packet.body, Body::Fail(_));
+    assert!(!net.sent.iter().any(accuses));
+}

@@ -351,3 +351,21 @@ fn a_claim_that_comes_later_than_its_owner_allows_is_refused() {
     assert!(refused.contains("too late"), "{refused}");
     assert_eq!(net.node(1).owner(Slot(0)), Some(from));
 }
+
+/// The story: while a node was away a primary lost slots, and later got a higher epoch than their
+/// new owner. The node heard it first, and sent clients to it for these slots for ever.
+#[test]
+fn slots_that_an_owner_has_lost_do_not_rise_with_its_epoch() {
+    let mut net = Net::cluster(3, 1);
+    net.kill(5);
+    let (slots, from) = (SlotSet::from_ranges(&[(0, 9)]), net.id(0));
+    net.ok(1, ClusterCommand::ClaimSlots { slots, from, epoch_max: 1000 });
+    net.run(500);
+    net.ok(0, ClusterCommand::BumpEpoch);
+    net.run(500);
+    net.cut.extend((1..5).map(|other| (other, 5)));
+    net.start(5);
+    net.run(500);
+    net.cut.clear();
+    net.run_until("the true owner", |net| net.node(5).owner(Slot(0)) == Some(net.id(1)));
+}
