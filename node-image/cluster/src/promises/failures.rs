@@ -131,9 +131,9 @@ fn a_failure_that_is_only_remembered_is_not_told_again() {
     net.cut.extend([(0, 3), (1, 3)]);
     net.start(3);
     net.run(200);
-    net.hosts[3].held.loaded();
+    net.hosts[3].held.streamed(net.now);
     net.run(1000);
     let accuses =
         |(_, at, packet): &(_, usize, Packet)| *at == 3 && matches!(packet.body, Body::Fail(_));
-    assert!(!net.sent.iter().any(accuses));
+    assert!(net.node(3).counters().elections > 0 && !net.sent.iter().any(accuses));
 }
