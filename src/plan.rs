@@ -89,6 +89,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     wished_primary::wished_primary(&context, &mut plan);
     spread::spread(&context, &mut plan);
     external::tell_addresses(&context, &mut plan);
+    presence::nudge_slow_starts(&context, &mut plan);
     presence::label_roles(&context, &mut plan);
     plan.waiting_on.sort();
     plan.waiting_on.dedup();

@@ -33,6 +33,9 @@ const AGREEMENT_MS: u64 = 10_000;
 /// own: where all have started anew they may hold more.
 const FILES_MS: u64 = 60_000;
 
+/// How long a primary whose pod is gone is left to hand over by itself, while members hear it.
+const PARTING_MS: u64 = 10_000;
+
 /// A primary that owns slots and does not serve.
 struct Down<'t, 'a> {
     id: NodeId,
@@ -59,11 +62,17 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
     let topology = &context.topology;
     let mut ordered = false;
     for down in downs(context) {
-        declare_dead(topology, &down, plan);
         let about = match down.shard {
             Some(shard) => shard_name(&context.cluster.name, shard),
             None => down.id.to_string(),
         };
+        if is_parting(topology, &down) {
+            let message =
+                "the primary's pod is gone, but it still serves and is about to hand over";
+            plan.wait(WaitingFor::HandOver, &about, message.to_owned());
+            continue;
+        }
+        declare_dead(topology, &down, plan);
         match best_replica(topology, &down) {
             Some(replica) if ordered => {
                 plan.wait(
@@ -77,6 +86,17 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
             None => without_copy(context, &down, &about, plan),
         }
     }
+}
+
+/// After a force deletion the process runs on until the kubelet tells it to end. Whoever took its
+/// place before that would lose what it acknowledges meanwhile; if it dies, the nodes notice.
+fn is_parting(topology: &Topology<'_>, down: &Down<'_, '_>) -> bool {
+    let is_heard = matches!(down.how, How::Silent(heard) if heard.connected && !heard.fail);
+    is_heard
+        && down.fate.evidence.is_some()
+        && down.fate.proof.is_none()
+        && down.fate.for_ms < PARTING_MS
+        && has_majority(topology, down)
 }
 
 fn downs<'t, 'a>(context: &'t Context<'a>) -> Vec<Down<'t, 'a>> {

@@ -1,6 +1,6 @@
 //! Which pods are not there yet, and which nodes do not answer.
 //!
-//! Nothing is done about it here: StatefulSets make pods, the kubelet starts them. What silence
+//! Little is done about it here: StatefulSets make pods, the kubelet starts them. What silence
 //! may mean for slots is decided elsewhere.
 
 use holdfast_wire::state::BootState;
@@ -13,6 +13,9 @@ use crate::resources::pod_name;
 
 /// After this long, looking every fraction of a second does not help any more.
 const LONG_SILENCE_MS: u64 = 30_000;
+
+/// A pod that has a machine has its address by then, as a rule.
+const SLOW_START_MS: i64 = 2500;
 
 pub(super) fn presence(context: &Context<'_>, plan: &mut Plan) {
     let carried = &context.observed.carried;
@@ -38,6 +41,21 @@ pub(super) fn presence(context: &Context<'_>, plan: &mut Plan) {
     let is_outside = |pod: &PodFact| foreign.iter().any(|node| node.pod.uid == pod.uid);
     for pod in context.observed.pods.iter().filter(|pod| pod.deleting || !is_outside(pod)) {
         pod_presence(pod, plan);
+    }
+}
+
+/// A kubelet that asks for a pod's claim before the API server knows that it may, is refused, and
+/// tries again after ten seconds or more; or at once, when the pod changes. So it gets a label.
+pub(super) fn nudge_slow_starts(context: &Context<'_>, plan: &mut Plan) {
+    let observed = context.observed;
+    for pod in observed.pods.iter().filter(|_| context.cluster.storage.is_some()) {
+        let is_starting = !pod.machine.is_empty() && pod.ip.is_empty() && !pod.deleting;
+        // By two clocks: where they differ it comes too early or too late, and harms nothing.
+        let is_slow = observed.at_ms - pod.created_at_ms >= SLOW_START_MS;
+        if is_starting && is_slow && pod.role_label.is_empty() {
+            let (pod, uid) = (pod.name.clone(), pod.uid.clone());
+            plan.steps.push(Step::LabelRole { pod, uid, role: "starting" });
+        }
     }
 }
 

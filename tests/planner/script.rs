@@ -47,6 +47,13 @@ fn perform(world: &mut World, command: &str) -> String {
         "mend" => world.pods.get_mut(rest).unwrap().broken = false,
         "silence" => world.pods.get_mut(rest).unwrap().silenced = true,
         "heal" => world.pods.get_mut(rest).unwrap().silenced = false,
+        // The kubelet has not begun with it.
+        "stall" => {
+            world.kill(rest, true);
+            let pod = world.pods.get_mut(rest).unwrap();
+            (pod.ip, pod.role_label, pod.created_at_ms) =
+                (String::new(), String::new(), world.now_ms);
+        }
         "sidecar-fails" => world.pods.get_mut(rest).unwrap().is_held_up = true,
         "delete-pod" => world.pods.get_mut(rest).unwrap().deleting = true,
         "force-delete-pod" => world.force_delete(rest),
