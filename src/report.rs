@@ -92,6 +92,7 @@ pub fn report(
     keep_lively_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
     events.extend(events::of_deletion(observed, outcome));
+    events::name_pods(&mut events, observed);
     Report { status, events }
 }
 

@@ -92,6 +92,9 @@ fn pod_presence(pod: &PodFact, plan: &mut Plan) {
             let why = "the node has not answered for more than half a minute";
             (WaitingFor::UnreachableNode, why.to_owned())
         }
+        NodeView::Silent { .. } if pod.deleting => {
+            (WaitingFor::SilentNode, "the pod is on its way out".to_owned())
+        }
         NodeView::Silent { .. } => (WaitingFor::SilentNode, "the node does not answer".to_owned()),
         NodeView::Answered { state, .. } if state.boot == BootState::Loading => {
             (WaitingFor::Loading, "the node loads its data".to_owned())
@@ -100,7 +103,7 @@ fn pod_presence(pod: &PodFact, plan: &mut Plan) {
             (WaitingFor::Deletion, "the pod is on its way out".to_owned())
         }
         NodeView::Answered { .. } if !pod.ready => {
-            (WaitingFor::PodReady, "Kubernetes does not hold the pod for ready yet".to_owned())
+            (WaitingFor::PodReady, "the pod is not ready yet".to_owned())
         }
         NodeView::Answered { .. } => return,
     };

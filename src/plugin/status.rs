@@ -119,6 +119,13 @@ pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> Str
             let _ = writeln!(text, "Clients outside: {}", endpoints.external.join(", "));
         }
     }
+    if let Some(certificate) = &status.certificate {
+        let _ = writeln!(text, "TLS: the certificate is good until {}", certificate.not_after);
+    }
+    if !status.node_image.is_empty() && status.current_revision == status.target_revision {
+        let image = crate::validate::image(&cluster.spec.image, &status.node_image);
+        let _ = writeln!(text, "Every pod runs {image}");
+    }
     if !status.newer_node_image.is_empty() {
         let _ = writeln!(
             text,

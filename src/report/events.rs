@@ -35,9 +35,32 @@ pub(super) fn events(
             .iter()
             .map(|(step, error)| note(true, "StepFailed", format!("failed to {step}: {error}"))),
     );
+    events.extend(of_primaries(standing, status));
     events.extend(of_conditions(standing, status));
     events.dedup();
     events
+}
+
+/// Nodes hand over and elect without any step of the operator.
+fn of_primaries(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> Vec<EventNote> {
+    let shards = standing.shard_status.iter().zip(&status.shard_status);
+    let changed = shards
+        .filter(|(old, new)| standing.formed && new.slot_count > 0 && new.primary != old.primary);
+    let told = changed.map(|(_, new)| format!("{} leads shard {} now", new.primary, new.id));
+    told.map(|text| note(false, "PrimaryChanged", text)).collect()
+}
+
+/// People know nodes by their pods.
+pub(super) fn name_pods(events: &mut [EventNote], observed: &Observed) {
+    let present = observed.pods.iter().map(|pod| (pod, ""));
+    let pods = present.chain(observed.departed.iter().map(|pod| (pod, "the former ")));
+    for event in events {
+        for (pod, which) in pods.clone() {
+            let Some(life) = &pod.incarnation else { continue };
+            let name = format!("{which}{}", pod.name);
+            event.note = event.note.replace(&life.node_id.to_string(), &name);
+        }
+    }
 }
 
 /// The object was let go before its volumes had gone.

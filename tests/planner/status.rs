@@ -73,3 +73,20 @@ fn a_deletion_does_not_wait_for_ever_for_pods_that_never_end() {
     let events = report(&world.object(), &cluster, &observed, &plan, &outcome).events;
     assert_eq!(events.last().unwrap().reason, "DeletionTimedOut");
 }
+
+#[test]
+fn events_tell_of_a_new_primary_and_name_nodes_by_their_pods() {
+    let mut world = at_rest(json!({"shards": 1}));
+    let mut object = world.object();
+    object.status = statuses(&mut world, json!({"shards": 1})).pop();
+    world.annotations.insert("holdfast.dev/failover".into(), "cache-0-1".into());
+    let plan = plan(&world.cluster(), &world.observe());
+    plan.steps.iter().for_each(|step| world.carry_out(step).unwrap());
+    let outcome = Outcome { done: plan.steps.clone(), failed: Vec::new() };
+    let events = report(&object, &world.cluster(), &world.observe(), &plan, &outcome).events;
+    let notes: Vec<String> = events.into_iter().map(|event| event.note).collect();
+    assert_eq!(
+        notes,
+        ["ordered cache-0-1 to take over from cache-0-0", "cache-0-1 leads shard 0 now"]
+    );
+}
