@@ -27,6 +27,8 @@ pub enum ReconcileError {
 pub struct Pass {
     /// Nodes that did not answer.
     pub silent_nodes: i64,
+    /// The status says that something is under way, as while nodes have yet to agree.
+    pub is_under_way: bool,
     /// What was planned.
     pub plan: Plan,
 }
@@ -51,6 +53,7 @@ pub async fn reconcile(
     } else {
         report_invalid(&seen.object, seen.observed.at_ms, &faults, &outcome)
     };
+    let is_under_way = faults.is_empty() && reported.status.operation.is_some();
     act::tell(world, &seen, &outcome.done, reported, told).await?;
-    Ok(Some(Pass { silent_nodes: seen.silent_nodes(), plan }))
+    Ok(Some(Pass { silent_nodes: seen.silent_nodes(), is_under_way, plan }))
 }

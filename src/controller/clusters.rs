@@ -113,7 +113,7 @@ async fn keep(
         count(&world, &key, &result, started.elapsed());
         let wait = match result {
             Ok(None) => break,
-            Ok(Some(pass)) => pace.after(&pass.plan, memory.is_settling() || told.pending, started),
+            Ok(Some(pass)) => pace.after(&pass, memory.is_settling() || told.pending, started),
             Err(e) => {
                 tracing::warn!(
                     namespace = key.namespace, cluster = key.name, error = %e,
@@ -174,9 +174,10 @@ struct Pace {
 
 impl Pace {
     /// Time to the next look, if nothing wakes the cluster before.
-    fn after(&mut self, plan: &Plan, soon: bool, now: Instant) -> Duration {
+    fn after(&mut self, pass: &Pass, soon: bool, now: Instant) -> Duration {
         self.errors_since = None;
-        if plan.steps.is_empty() && plan.waiting_on.is_empty() {
+        let plan = &pass.plan;
+        if *plan == Plan::default() && !pass.is_under_way {
             // What comes after a rest is new, though it may look like what was before.
             *self = Self::default();
             return if soon { SOON } else { AT_REST };
@@ -269,19 +270,26 @@ mod tests {
     use super::*;
     use crate::plan::{Step, Waiting, WaitingFor};
 
-    fn waiting(message: &str) -> Plan {
+    fn waiting(message: &str) -> Pass {
         let waiting = Waiting {
             reason: WaitingFor::Sync,
             about: "cache-0-1".into(),
             message: message.into(),
         };
-        Plan { steps: Vec::new(), waiting_on: vec![waiting] }
+        Pass { plan: Plan { steps: Vec::new(), waiting_on: vec![waiting] }, ..Pass::default() }
+    }
+
+    /// The story: nothing was left to do but for gossip to arrive, and Ready was told 15 s late.
+    #[test]
+    fn nodes_that_have_yet_to_agree_are_looked_at_again_soon() {
+        let pass = Pass { is_under_way: true, ..Pass::default() };
+        assert_eq!(Pace::default().after(&pass, false, Instant::now()), SOON);
     }
 
     #[test]
     fn at_rest_a_cluster_is_left_in_peace() {
         let mut pace = Pace::default();
-        assert_eq!(pace.after(&Plan::default(), false, Instant::now()), AT_REST);
+        assert_eq!(pace.after(&Pass::default(), false, Instant::now()), AT_REST);
     }
 
     #[test]
@@ -296,15 +304,24 @@ mod tests {
 
     #[test]
     fn a_step_brings_the_next_look_soon() {
-        let plan = Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() };
+        let plan = Pass {
+            plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
+            ..Pass::default()
+        };
         assert_eq!(Pace::default().after(&plan, false, Instant::now()), SOON);
     }
 
     #[test]
     fn orders_that_are_given_in_turns_in_vain_grow_rarer_even_when_events_come() {
         let (mut pace, start) = (Pace::default(), Instant::now());
-        let one = Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() };
-        let other = Plan { steps: vec![Step::RemoveFinalizer], waiting_on: Vec::new() };
+        let one = Pass {
+            plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
+            ..Pass::default()
+        };
+        let other = Pass {
+            plan: Plan { steps: vec![Step::RemoveFinalizer], waiting_on: Vec::new() },
+            ..Pass::default()
+        };
         pace.after(&one, false, start);
         pace.after(&other, false, start);
         assert_eq!(pace.breath(), BREATH);
@@ -320,7 +337,7 @@ mod tests {
     fn what_comes_after_a_rest_is_new() {
         let (mut pace, start) = (Pace::default(), Instant::now());
         pace.after(&waiting("no answer"), false, start);
-        pace.after(&Plan::default(), false, start);
+        pace.after(&Pass::default(), false, start);
         let later = start + Duration::from_secs(3600);
         assert_eq!(pace.after(&waiting("no answer"), false, later), SOON);
     }
@@ -330,7 +347,7 @@ mod tests {
         let (mut pace, start) = (Pace::default(), Instant::now());
         assert_eq!(pace.after_error(start), SOON);
         assert_eq!(pace.after_error(start + Duration::from_secs(100)), LATER);
-        pace.after(&Plan::default(), false, start);
+        pace.after(&Pass::default(), false, start);
         assert_eq!(pace.after_error(start + Duration::from_secs(200)), SOON);
     }
 }
