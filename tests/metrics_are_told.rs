@@ -29,8 +29,8 @@ redis_exporter has, too, by its names, so that dashboards for Redis work; each t
 
 ![The dashboard's panels while a cluster scales out and loses a pod](dashboard.png)
 
-The dashboard's own queries and layout, drawn from a Prometheus by `tests/alerts/picture.py`; Grafana's
-style differs.
+The dashboard's own queries and layout, drawn from a Prometheus by `tests/alerts/picture.py`;
+Grafana's style differs.
 ";
 
 fn root() -> PathBuf {

@@ -69,7 +69,7 @@ pub(super) fn fate_of(heard: &Heard, topology: &Topology<'_>, observed: &Observe
             by_its_pod(pod, heard, observed)
         }
         // An operator that has died with the machine leaves no memory. That all know the node at
-        // this pod's address tells the pod from an earlier one of its name, which may run elsewhere.
+        // this pod's address tells the pod from an earlier one, which may run elsewhere.
         Some(pod)
             if machine_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) =>
         {

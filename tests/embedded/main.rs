@@ -44,7 +44,7 @@ fn wish(api: &Api, name: &str, spec: Value) {
     api.write(|store, now_ms| store.patch(&target, &patch, &Context::new(now_ms, "test"))).unwrap();
 }
 
-/// Waits until every cluster is Ready for its last wish, and does something else ten times a second.
+/// Waits until every cluster is Ready for its last wish, and does something else meanwhile.
 async fn until_ready(api: &Api, mut meanwhile: impl FnMut()) -> Duration {
     let is_ready = |object: &Value| {
         object["status"]["phase"] == "Ready"

@@ -109,8 +109,8 @@ fn survive(scenario: &Scenario, clean: &Clean, troubles: &[(usize, Trouble)]) ->
     run.unwrap_or_else(|why| panic!("{} {troubles:?}: {why}", scenario.name))
 }
 
-/// Tries all scenarios side by side, so that one that breaks hides no other. Gives the sums of their
-/// effects and of the runs.
+/// Tries all scenarios side by side, so that one that breaks hides no other. Gives the sums of
+/// their effects and of the runs.
 fn in_each_scenario(try_it: impl Fn(&Scenario, &Clean, Dice) -> usize + Sync) -> (usize, usize) {
     let one = &|scenario, seed| {
         let clean = run_clean(scenario);

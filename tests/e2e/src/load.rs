@@ -20,7 +20,7 @@ use crate::world::World;
 
 const TIME_OUT: Duration = Duration::from_millis(500);
 
-/// Between two writes of a writer, and so part of every gap. All of Kubernetes shares the processors
+/// Between two writes of a writer, and so part of every gap. Kubernetes shares the processors
 /// with the writers; full speed is for `holdfast-faults`.
 const PAUSE: Duration = Duration::from_millis(2);
 
