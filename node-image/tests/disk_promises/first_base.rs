@@ -127,7 +127,7 @@ fn a_node_that_is_told_to_end_while_its_file_begins_ends_with_a_whole_one() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), &[]);
     fill(&server, 0, 100);
-    server.ask("CONFIG SET rdb-key-save-delay 5000");
+    server.ask("CONFIG SET rdb-key-save-delay 20000");
     assert_eq!(server.ask("CONFIG SET appendonly yes"), "OK");
     assert_eq!(server.ask("SET later 1"), "OK");
     let before = content(&server, 2);

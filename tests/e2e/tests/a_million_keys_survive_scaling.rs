@@ -11,16 +11,11 @@ use holdfast_e2e::world::run;
 use holdfast_e2e::{World, rounds, summary};
 use serde_json::json;
 
-/// All machines share the same processors. Pods that ask for none stand still whenever the operator
-/// works, and moves without a limit take what there is.
-const SPEC: &str = "shards: 3\nresources: {requests: {cpu: 200m}}\n\
-                    rebalance: {maxConcurrent: 1, bandwidthPerSecond: 20Mi}";
-
 #[test]
 fn a_million_keys_survive_scaling_out_and_in_under_writes() {
     let Some(world) = World::new("million") else { return };
     let keys = std::env::var("HOLDFAST_E2E_KEYS").unwrap_or_else(|_| "1000000".to_owned());
-    world.create("cache", SPEC);
+    world.create("cache", "shards: 3\nreplicasPerShard: 1");
     let password = world.password("cache");
     let host = format!("cache.{}.svc", world.namespace);
     let python = std::env::var("HOLDFAST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
@@ -32,7 +27,7 @@ fn a_million_keys_survive_scaling_out_and_in_under_writes() {
         said
     };
     let filled = million("fill");
-    world.create("control", SPEC);
+    world.create("control", "shards: 3");
     let pauses: Vec<Duration> = (0..rounds(1, 10)).map(|_| out_and_in(&world, 5)).collect();
     println!("3-5-3, longest gap beyond the control's: {}", summary(&pauses));
     out_and_in(&world, 10);
@@ -52,5 +47,6 @@ fn out_and_in(world: &World, shards: u32) -> Duration {
     let share = 100 * outcome.acknowledged / control.acknowledged;
     println!("3-{shards}-3 in {took:.0?}, {share} % of the control's writes");
     outcome.assert_kept();
+    assert!(share >= 70);
     outcome.longest_gap().saturating_sub(control.longest_gap())
 }
