@@ -26,7 +26,7 @@ replicas: 2
 clusterWide: false
 
 # Namespaces whose RedisClusters are kept, with a Role in each. Empty: the release's own namespace.
-# Must be empty where clusterWide is true.
+# They must exist. Must be empty where clusterWide is true.
 watchNamespaces: []
 
 # Whether the operator may read Node objects. With it the operator can prove that a
@@ -64,7 +64,7 @@ logging:
 # Further arguments of `holdfast run`.
 extraArgs: []
 
-# What the operator asks for and may use.
+# What the operator asks for and may use. A cluster of 250 shards takes it some 200 MiB.
 resources:
   requests:
     cpu: 50m
