@@ -317,6 +317,8 @@ impl World {
         let (is_alive, is_lame) = (self.nodes[&primary].alive, self.nodes[&primary].lame);
         match mode {
             FailoverMode::Graceful if !is_alive => return Err("the primary does not answer".into()),
+            // A hand-over waits until the replica has all that was written.
+            FailoverMode::Graceful => self.replicate(),
             FailoverMode::Force if !self.has_majority() => return Err("no majority".into()),
             FailoverMode::Force if !self.nodes[&id].has_copy => return Err("no copy".into()),
             FailoverMode::Takeover if proof.is_none() => {
