@@ -123,7 +123,10 @@ fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
         return Some("pods are replaced while every node answers".to_owned());
     }
     for member in topology.members.values() {
-        let is_synced = member.primary_id.is_none() || member.is_synced();
+        // A pod that was just replaced is nobody's replica for a moment.
+        let must_follow = member.primary_id.is_some()
+            || matches!(topology.leader(member.pod.shard), Leader::Member(l) if l.id != member.id);
+        let is_synced = !must_follow || member.is_synced();
         let is_whole = member.state.boot == BootState::Ready && is_synced && !member.is_migrating();
         let is_held_up = member.pod.is_held_up && member.pod.revision != context.revision;
         if !is_whole || member.pod.deleting || !(member.pod.ready || is_held_up) {
@@ -162,6 +165,11 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
     if let Some((reason, message)) = obstacles.min() {
         plan.wait(reason, &shard_name(&context.cluster.name, shard), message);
         return reason != WaitingFor::Fenced;
+    }
+    if context.pods_per_shard() > 1 {
+        let message = "the primary is replaced when another pod follows it".to_owned();
+        plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
+        return true;
     }
     if context.cluster.update.no_replica == NoReplica::Proceed {
         plan.steps.push(delete(leader.pod, OUTDATED));

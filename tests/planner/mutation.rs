@@ -290,3 +290,16 @@ fn edits_in_any_order_and_in_the_middle_of_others_end_where_the_last_one_says() 
     }
     println!("mutation in sequences: {:?}", walk.counts);
 }
+
+/// The story: the replica's new pod had not been told yet whom to follow, so its primary seemed to
+/// have none, and was restarted with the only copy of its keys.
+#[test]
+fn leave_to_restart_primaries_without_replicas_is_none_for_one_whose_replica_is_new() {
+    let mut walk = Walk::new();
+    let world = made(&walk.create(&json!({"shards": 3, "update": {"noReplica": "Proceed"}})));
+    walk.begin(&world);
+    let mut spec = world.spec.clone();
+    spec["podTemplate"] = json!({"labels": {"team": "a"}});
+    walk.wish(spec, LOOKS_MAX);
+    assert_eq!(walk.counts.transitions, 1);
+}
