@@ -135,6 +135,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     crate::open_files::fit(&mut config).map_err(StartError::Other)?;
     choose_pages(&config);
     crate::pace::count_processors();
+    crate::allocator::start(config.clone()).map_err(system("start a thread"))?;
     processors::warn_of_threads(&config);
     let unix = listen_unix(&config).map_err(system("listen at `unixsocket`"))?;
     write_pid_file(&config);
