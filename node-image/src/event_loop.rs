@@ -14,6 +14,7 @@
 mod accept;
 pub(crate) mod busy;
 mod cron;
+mod ration;
 mod relisten;
 mod socket;
 mod unix_socket;

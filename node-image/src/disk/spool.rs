@@ -13,10 +13,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+
+use rustix::fs::{Advice, fadvise};
 
 use super::FromDisk;
 use crate::config::{Config, Name};
@@ -28,6 +31,9 @@ const PIECE_BYTES: usize = 256 << 10;
 const MEMORY_BYTES: usize = 16 << 20;
 /// Bytes that are read at once.
 const READ_BYTES: u64 = 1 << 20;
+/// So many go to the disk together. The kernel would gather a gigabyte, which counts as the
+/// container's memory, and then keep the disk and a processor to itself for seconds.
+const WRITE_OUT_BYTES: u64 = 1 << 20;
 
 enum Order {
     Write(u64, Arc<Vec<u8>>),
@@ -239,7 +245,13 @@ fn write(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
     if volume.f_bavail.saturating_mul(volume.f_bsize as u64) < 2 * (at + piece.len() as u64) {
         return Err(io::Error::other("too little room is left"));
     }
-    file.write_all_at(piece, at)
+    file.write_all_at(piece, at)?;
+    let from = at - at % WRITE_OUT_BYTES;
+    if at + piece.len() as u64 >= from + WRITE_OUT_BYTES {
+        // Begins to write them out and does not wait. It is advice: nothing depends on it.
+        let _ = fadvise(file, from, NonZeroU64::new(WRITE_OUT_BYTES), Advice::DontNeed);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::io::{self, Read};
 
 use super::EventLoop;
+use super::ration::{self, Rationed};
 use crate::clients::{Client, ClientId, ClientKind};
 use crate::config::Name;
 use crate::core::Core;
@@ -79,6 +80,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
     let released = core.log.released();
     let is_writing_turn = crate::leave::is_writing_turn(core);
     let keeps_buffers = core.memory.keeps_reply_buffers;
+    let ration = ration::of(core, id);
     let Some(client) = core.clients.get_mut(id) else { return };
     client.flush_queued = false;
     if client.close_now {
@@ -88,8 +90,17 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         client.output.clear();
         return;
     };
-    match client.output.write_to(socket, released) {
+    let written = match ration {
+        Some(left) => client.output.write_to(&mut Rationed { socket, left }, released),
+        None => client.output.write_to(socket, released),
+    };
+    match written {
         Ok(written) => {
+            if ration == Some(written) {
+                // The socket has room, and will not say so.
+                client.flush_queued = true;
+                core.to_flush.push(id);
+            }
             if !keeps_buffers {
                 client.output.give_back();
             }

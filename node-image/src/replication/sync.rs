@@ -24,8 +24,7 @@ use crate::disk::path_in_dir;
 use crate::disk::snapshot::{self, Parts, Purpose};
 use crate::disk::spool::{Next, Spool};
 
-/// The walk of a snapshot rests while a replica has this much of it unread. All of it may go to
-/// the socket in one turn, and the kernel takes a millisecond or two for a megabyte.
+/// The walk of a snapshot rests while a replica has this much of it unread.
 const CONGESTED_BYTES: usize = 256 << 10;
 
 /// A replica that reads less than this within `repl-timeout` may not make writers wait.
