@@ -53,6 +53,7 @@ pub(crate) mod lost;
 mod mover;
 pub(crate) mod peer;
 mod pieces;
+mod rate;
 pub(crate) mod told;
 mod transfer;
 
@@ -307,8 +308,12 @@ pub(crate) fn on_order(core: &mut Core, order: KeyOrder) {
     }
 }
 
-/// When clients that may be waiting for the target of a migration try again, though it is silent.
+/// When clients that may be waiting for the target of a migration try again, though it is silent;
+/// or when the rate allows more.
 pub(crate) fn look_again_ms(core: &Core) -> i64 {
+    if core.migrations.exports.waits_for_rate() || core.migrations.lost.waits_for_rate() {
+        return core.now_ms + rate::LOOK_MS;
+    }
     let may_wait = core.migrations.exports.is_any() && !core.paused.is_empty();
     if may_wait { core.now_ms + flow::WAIT_MS } else { i64::MAX }
 }

@@ -26,9 +26,9 @@ use holdfast_store::{CutEntry, CutFilter, CutId, CutProgress, Limits};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::flow::Flow;
+use super::rate::{self, Allowance, ENTRY_BYTES};
 use crate::clients::ClientId;
 use crate::commands::Command;
-use crate::config::Name;
 use crate::core::Core;
 use crate::disk::encoder::Entry;
 use crate::effect_log::{EffectLog, EntryKind, Mark};
@@ -45,8 +45,6 @@ const LOST_BYTES: usize = 64 << 20;
 const STEPS: usize = 32;
 /// What the walk takes of a turn in which nobody waits for a reply.
 const WALK_IDLE: Duration = Duration::from_micros(100);
-/// What an entry costs on its way beside its key and value.
-const ENTRY_BYTES: usize = 64;
 
 /// What the job's thread gets, in the order in which the target must have it.
 #[derive(Debug)]
@@ -76,8 +74,7 @@ struct Export {
     /// Offset up to which effects have been looked at.
     seen: u64,
     is_closed: bool,
-    walked_bytes: u64,
-    began_ms: i64,
+    allowance: Allowance,
 }
 
 /// All slots on their way out, by the number of their job.
@@ -133,6 +130,10 @@ impl Exports {
             export.flow.is_full(now_ms) && export.cut.is_some_and(is_unsaved)
         };
         self.running.values().any(lacks)
+    }
+
+    pub(super) fn waits_for_rate(&self) -> bool {
+        self.running.values().any(|export| export.cut.is_some() && export.allowance.is_spent())
     }
 
     /// How many cuts are being read here.
@@ -238,8 +239,8 @@ pub(super) fn begin(
     core.end_unit();
     let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
     let cut = core.store.begin_cut(CutFilter::Slots(slots.clone()));
-    let (seen, began_ms) = (core.log.end(), core.now_ms);
-    flow.taken(0, 0, began_ms);
+    let seen = core.log.end();
+    flow.taken(0, 0, core.now_ms);
     let export = Export {
         slots,
         cut: Some(cut),
@@ -248,8 +249,7 @@ pub(super) fn begin(
         read: Vec::new(),
         seen,
         is_closed: false,
-        walked_bytes: 0,
-        began_ms,
+        allowance: Allowance::default(),
     };
     core.migrations.exports.running.insert(job, export);
     Ok((keys, core.store.limits()))
@@ -304,15 +304,12 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
 pub(super) fn wants_turn(core: &Core) -> bool {
     let exports = core.migrations.exports.running.values();
     !core.migrations.exports.pace.is_scarce()
-        && exports.filter(|export| export.cut.is_some()).any(|export| may_walk(core, export))
+        && exports.filter(|export| export.cut.is_some()).any(may_walk)
 }
 
 /// Whether there is room for more keys, and the limit on their bytes a second allows them.
-fn may_walk(core: &Core, export: &Export) -> bool {
-    let rate = core.config.int(Name::HoldfastMigrationRate).max(0) as u64;
-    let passed_ms = (core.now_ms - export.began_ms).max(0) as u64;
-    let is_due = rate == 0 || export.walked_bytes < rate.saturating_mul(passed_ms) / 1000;
-    is_due && export.flow.has_room(|| export.flow.key_bytes(), WALK_BYTES_MAX)
+fn may_walk(export: &Export) -> bool {
+    !export.allowance.is_spent() && export.flow.has_room(|| export.flow.key_bytes(), WALK_BYTES_MAX)
 }
 
 /// The end of a turn that took so long: what it changed goes on its way, and some more keys.
@@ -323,6 +320,10 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     let mut pace = std::mem::take(&mut core.migrations.exports.pace);
     let until = Instant::now() + pace.slice(core, turn_took, WALK_IDLE);
     core.migrations.exports.pace = pace;
+    let rate = rate::configured(core);
+    for export in core.migrations.exports.running.values_mut() {
+        export.allowance.refill(rate, core.now_ms);
+    }
     let jobs: Vec<u64> = core.migrations.exports.running.keys().copied().collect();
     for job in jobs {
         follow(core, job);
@@ -405,7 +406,7 @@ fn is_flush(effect: &[u8]) -> bool {
 fn walk(core: &mut Core, job: u64) -> bool {
     let exports = &core.migrations.exports.running;
     let Some(export) = exports.get(&job) else { return false };
-    let Some(cut) = export.cut.filter(|_| may_walk(core, export)) else { return false };
+    let Some(cut) = export.cut.filter(|_| may_walk(export)) else { return false };
     let (mut entries, mut bytes) = (Vec::new(), 0);
     let progress = core.store.scan_cut(cut, STEPS, &mut |entry| {
         let entry = entry_of(entry);
@@ -413,7 +414,7 @@ fn walk(core: &mut Core, job: u64) -> bool {
         entries.push(entry);
     });
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return false };
-    export.walked_bytes += bytes as u64;
+    export.allowance.spend(bytes);
     if !entries.is_empty() {
         export.flow.add(bytes, 0);
         let _ = export.feed.send(Piece::Keys(entries, bytes));

@@ -124,6 +124,7 @@ pub(crate) fn begin(
     }
     if slots.iter().any(|slot| core.store.slot_len(slot) > 0) || lost::any_of(core, &slots) {
         lost::lose(core, &slots);
+        core.migrations.lost.hurry();
         return Err(CommandError::text(format!("{LATER} the slots are still being emptied here")));
     }
     let job = Job::import(name, slots.clone(), (source, core.routing.my_id));

@@ -8,6 +8,7 @@
 //! Nobody can reach these keys meanwhile, because commands on them are sent to the new owner. What
 //! would make them reachable again is a new routing, and that is looked at before it counts: keys
 //! that come with the slot must not be mixed with those that it had before.
+//! The DELs are work for the replicas, and keep to the rate of migrations.
 //! Not known here: why slots are lost.
 
 use std::time::{Duration, Instant};
@@ -15,11 +16,12 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::SlotMap;
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
+use super::rate::{self, Allowance, ENTRY_BYTES};
 use crate::core::Core;
 use crate::pace::Pace;
 
 /// Time for deleting in a turn in which nobody waits for a reply.
-const IDLE_BUDGET: Duration = Duration::from_millis(2);
+const IDLE_BUDGET: Duration = Duration::from_micros(500);
 /// The same when the node ends.
 const FINISH_BUDGET: Duration = Duration::from_secs(1);
 /// Keys between two looks at the watch.
@@ -31,6 +33,9 @@ pub struct Lost {
     slots: SlotSet,
     deleted: u64,
     pace: Pace,
+    allowance: Allowance,
+    /// Some of the slots are to come back: the rate does not count.
+    is_awaited: bool,
 }
 
 impl Lost {
@@ -42,6 +47,15 @@ impl Lost {
     /// The slots.
     pub(super) fn slots(&self) -> &SlotSet {
         &self.slots
+    }
+
+    pub(super) fn waits_for_rate(&self) -> bool {
+        !self.is_empty() && self.allowance.is_spent()
+    }
+
+    /// Somebody waits for the end of it.
+    pub(super) fn hurry(&mut self) {
+        self.is_awaited = true;
     }
 
     fn first(&self) -> Option<Slot> {
@@ -78,7 +92,8 @@ pub(super) fn may_go_on(core: &Core) -> bool {
 
 /// True when a turn is to be made for it.
 pub(super) fn wants_turn(core: &Core) -> bool {
-    may_go_on(core) && !core.migrations.lost.pace.is_scarce()
+    let lost = &core.migrations.lost;
+    may_go_on(core) && !lost.pace.is_scarce() && !lost.waits_for_rate()
 }
 
 /// This node follows another from now on, which says what is to be deleted.
@@ -110,9 +125,12 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
     let mut pace = std::mem::take(&mut core.migrations.lost.pace);
     let slice = pace.slice(core, turn_took, IDLE_BUDGET);
     core.migrations.lost.pace = pace;
+    let rate = if core.migrations.lost.is_awaited { 0 } else { rate::configured(core) };
+    core.migrations.lost.allowance.refill(rate, core.now_ms);
     let began = Instant::now();
     // Some go in every slice: who loses the processor just here would otherwise never get on.
     while !slice.is_zero()
+        && !core.migrations.lost.allowance.is_spent()
         && let Some(slot) = core.migrations.lost.first()
     {
         delete_some(core, slot);
@@ -144,11 +162,13 @@ fn delete_some(core: &mut Core, slot: Slot) -> bool {
     }
     let lost = &mut core.migrations.lost;
     lost.deleted += keys.len() as u64;
+    lost.allowance.spend(keys.iter().map(|key| key.len() + ENTRY_BYTES).sum());
     if !keys.is_empty() {
         return true;
     }
     lost.slots.remove(slot);
     if lost.slots.is_empty() {
+        lost.is_awaited = false;
         let deleted = std::mem::take(&mut lost.deleted);
         tracing::warn!("Deleted {deleted} keys of slots that belong to other nodes now.");
     }
