@@ -115,6 +115,10 @@ fn what_keeps_from_shrinking(
                 "the primary is in a pod that goes, and no replica that stays can take over";
             return Some((WaitingFor::Sync, message.to_owned()));
         };
+        if leader.slots.is_empty() {
+            let message = "the primary is in a pod that goes, and hands over once it has slots";
+            return Some((WaitingFor::Rebalance, message.to_owned()));
+        }
         plan.steps.push(Step::Failover {
             on: heir.address(),
             primary_id: leader.id,

@@ -147,6 +147,11 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.wait(WaitingFor::Approval, &shard_name(&context.cluster.name, shard), message);
         return false;
     }
+    if leader.is_empty() {
+        // Nobody is elected for a shard without slots, and nobody misses it.
+        plan.steps.push(delete(leader.pod, OUTDATED));
+        return true;
+    }
     if let Some(heir) = heir(context, leader) {
         plan.steps.push(Step::Failover {
             on: heir.address(),

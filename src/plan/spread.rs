@@ -36,6 +36,7 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
             Leader::Member(leader) if leader.is_serving_primary() => Some(leader),
             _ => None,
         })
+        .filter(|leader| !leader.slots.is_empty())
         .collect();
     let mut led: BTreeMap<&str, usize> = BTreeMap::new();
     for leader in &leaders {

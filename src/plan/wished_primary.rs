@@ -38,6 +38,10 @@ pub(super) fn wished_primary(context: &Context<'_>, plan: &mut Plan) {
     let heir = member.filter(|member| context.could_lead(member));
     let primary = heir.and_then(|heir| topology.members.get(&heir.primary_id?));
     match (heir, primary.filter(|primary| primary.is_serving_primary())) {
+        (_, Some(primary)) if primary.slots.is_empty() => {
+            let message = "it takes over once its shard has slots".to_owned();
+            plan.wait(WaitingFor::Rebalance, wished, message);
+        }
         (Some(heir), Some(primary)) => plan.steps.push(Step::Failover {
             on: heir.address(),
             primary_id: primary.id,

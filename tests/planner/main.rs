@@ -33,3 +33,7 @@ fn every_scenario_is_planned_as_its_file_says() {
     }
     assert!(scenarios >= 15, "only {scenarios} scenarios");
 }
+
+/// With the system's, a third of the time goes to it.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

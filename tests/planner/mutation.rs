@@ -273,11 +273,22 @@ fn every_value_of_every_field_is_refused_by_name_or_comes_true() {
 
 #[test]
 fn edits_in_any_order_and_in_the_middle_of_others_end_where_the_last_one_says() {
-    let (fields, mut walk, mut dice) = (fields().unwrap(), Walk::new(), Dice(1));
+    let (walks, each) = if is_all_asked_for() { (20, 500) } else { (1, 40) };
+    let start = |seed| std::thread::spawn(move || wander(Dice(seed), each));
+    let threads: Vec<_> = (1..=walks).map(start).collect();
+    // All to their ends, so that one run shows all that is wrong.
+    let ended: Vec<_> = threads.into_iter().map(std::thread::JoinHandle::join).collect();
+    let transitions: usize = ended.into_iter().map(Result::unwrap).sum();
+    println!("mutation in sequences: {transitions} transitions");
+}
+
+/// Lives through at least so many transitions, and tells how many.
+fn wander(mut dice: Dice, transitions: usize) -> usize {
+    let (fields, mut walk) = (fields().unwrap(), Walk::new());
     let worlds = beginnings().map(|spec| made(&walk.create(&spec)));
     // By the parts of the wish, so that `shards` is edited as often as all of `scheduling`.
     let parts: Vec<&[Field]> = fields.chunk_by(|a, b| a.path[0] == b.path[0]).collect();
-    while walk.counts.transitions < if is_all_asked_for() { 10_000 } else { 40 } {
+    while walk.counts.transitions < transitions {
         let world = dice.one_of(&worlds);
         walk.begin(world);
         for _ in 0..30 {
@@ -288,7 +299,7 @@ fn edits_in_any_order_and_in_the_middle_of_others_end_where_the_last_one_says() 
         }
         walk.heal(&world.spec);
     }
-    println!("mutation in sequences: {:?}", walk.counts);
+    walk.counts.transitions
 }
 
 /// The story: the replica's new pod had not been told yet whom to follow, so its primary seemed to
@@ -302,4 +313,32 @@ fn leave_to_restart_primaries_without_replicas_is_none_for_one_whose_replica_is_
     spec["podTemplate"] = json!({"labels": {"team": "a"}});
     walk.wish(spec, LOOKS_MAX);
     assert_eq!(walk.counts.transitions, 1);
+}
+
+/// The story: a replica was told for ever to take over from a primary without slots.
+#[test]
+fn a_shard_that_has_no_slots_yet_is_updated_and_shrinks() {
+    for beginning in beginnings() {
+        let mut walk = Walk::new();
+        let world = made(&walk.create(&beginning));
+        walk.begin(&world);
+        for (field, value) in [
+            ("rebalance", json!({"policy": "Manual"})),
+            ("shards", json!(4)),
+            ("podTemplate", json!({"labels": {"team": "a"}})),
+            ("replicasPerShard", json!(0)),
+        ] {
+            let mut spec = walk.world.spec.clone();
+            spec[field] = value;
+            walk.wish(spec, LOOKS_MAX);
+            // It waits for a person all the time, and so is soon taken for done.
+            for _ in 0..50 {
+                walk.world.tick();
+                live(&mut walk.world, LOOKS_MAX);
+            }
+        }
+        let labels = walk.world.pods.values().map(|pod| &pod.template["metadata"]["labels"]);
+        assert_eq!(labels.map(|labels| labels["team"] == "a").collect::<Vec<_>>(), [true; 4]);
+        walk.heal(&world.spec);
+    }
 }
