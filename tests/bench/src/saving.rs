@@ -146,13 +146,15 @@ fn table(name: &str, runs: usize, run: impl Fn() -> Result<Row, Failure>) -> Res
     Ok(())
 }
 
-/// The longest wait of a client that writes once a millisecond, in milliseconds.
+/// The longest gap between two replies to a client that writes once a millisecond, in
+/// milliseconds. Its rest counts: a machine that stands still then does so for both probes.
 fn probe(server: &Server, keys: &Keys, is_over: &AtomicBool) -> Result<f64, Failure> {
     let (mut client, mut random, mut longest) = (server.client()?, Random(3), Duration::ZERO);
+    let mut answered = Instant::now();
     while !is_over.load(Relaxed) {
-        let began = Instant::now();
         client.ask(&[b"SET", keys.any(&mut random), value(&mut random)])?;
-        longest = longest.max(began.elapsed());
+        let before = std::mem::replace(&mut answered, Instant::now());
+        longest = longest.max(answered - before);
         std::thread::sleep(Duration::from_millis(1));
     }
     Ok(longest.as_secs_f64() * 1000.0)
