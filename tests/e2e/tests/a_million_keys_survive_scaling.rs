@@ -11,11 +11,17 @@ use holdfast_e2e::world::run;
 use holdfast_e2e::{World, rounds, summary};
 use serde_json::json;
 
+/// Pods that request nothing stand still whenever the operator works.
+const WISH: &str = "shards: 3\nreplicasPerShard: 1\nresources: {requests: {cpu: 150m}}";
+
 #[test]
 fn a_million_keys_survive_scaling_out_and_in_under_writes() {
     let Some(world) = World::new("million") else { return };
     let keys = std::env::var("HOLDFAST_E2E_KEYS").unwrap_or_else(|_| "1000000".to_owned());
-    world.create("cache", "shards: 3\nreplicasPerShard: 1");
+    // Where all nodes share two processors, pauses are measured at a pace that leaves some free.
+    let pace = std::env::var("HOLDFAST_E2E_BANDWIDTH");
+    let pace = pace.map(|bytes| format!("\nrebalance: {{bandwidthPerSecond: {bytes}}}"));
+    world.create("cache", &format!("{WISH}{}", pace.unwrap_or_default()));
     let password = world.password("cache");
     let host = format!("cache.{}.svc", world.namespace);
     let python = std::env::var("HOLDFAST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
@@ -27,7 +33,7 @@ fn a_million_keys_survive_scaling_out_and_in_under_writes() {
         said
     };
     let filled = million("fill");
-    world.create("control", "shards: 3");
+    world.create("control", WISH);
     let pauses: Vec<Duration> = (0..rounds(1, 10)).map(|_| out_and_in(&world, 5)).collect();
     println!("3-5-3, longest gap beyond the control's: {}", summary(&pauses));
     out_and_in(&world, 10);
