@@ -17,10 +17,11 @@
 //! to fsync, and what the commands do.
 
 mod leftovers;
+pub(crate) mod medium;
 
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -322,7 +323,7 @@ impl AofSet {
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), (usize, io::Error)> {
         let mut written = 0;
         while let Some(rest) = bytes.get(written..).filter(|rest| !rest.is_empty()) {
-            match self.open.write(rest) {
+            match medium::write(&self.open, rest) {
                 Ok(0) => return Err((written, io::ErrorKind::WriteZero.into())),
                 Ok(count) => {
                     written += count;
@@ -346,7 +347,7 @@ impl AofSet {
 
     /// Makes everything appended so far durable.
     pub fn sync(&mut self) -> Result<(), AofError> {
-        let synced = self.open.sync_data();
+        let synced = medium::sync(&self.open);
         synced.map_err(|error| AofError::NotSynced { path: self.open_path(), error })
     }
 

@@ -1,8 +1,23 @@
 //! What the disk thread says when the disk does not do what it should.
 
+mod lives;
+
 use super::*;
 use crate::aof::set::tests::names;
 use crate::messages::mailbox;
+
+fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
+    let (core, told) = mailbox(None);
+    let setup = Setup {
+        mark: dir.join("has-data"),
+        fence: dir.join("fence-token"),
+        core,
+        bus: mailbox(None).0,
+        keeper: mailbox(None).0,
+        waiting_bytes: Arc::default(),
+    };
+    (Disk::new(setup), told)
+}
 
 struct World {
     disk: Disk,
@@ -14,16 +29,7 @@ impl World {
     /// A thread's state, on this thread, with an empty set.
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (core, told) = mailbox(None);
-        let setup = Setup {
-            mark: dir.path().join("has-data"),
-            fence: dir.path().join("fence-token"),
-            core,
-            bus: mailbox(None).0,
-            keeper: mailbox(None).0,
-            waiting_bytes: Arc::default(),
-        };
-        let mut disk = Disk::new(setup);
+        let (mut disk, told) = disk_in(dir.path());
         disk.take(ToDisk::Fsync(Fsync::Always));
         let set = Box::new(AofSet::open(names(dir.path()), None).unwrap());
         disk.take(ToDisk::Open { set, offset: 0 });
