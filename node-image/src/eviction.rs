@@ -127,7 +127,7 @@ fn remove_some(core: &mut Core, surplus: usize, began: Instant) -> Room {
     for step in 1_usize.. {
         if core.store.has_buried() {
             core.store.reclaim(PIECES);
-        } else {
+        } else if !crate::migration::lost::make_room(core) {
             let Some(policy) = core.memory.policy else { return Room::None };
             match core.store.victim(policy, core.now_ms) {
                 Victim::Key(db, key) if remove(core, db, &key) => {}

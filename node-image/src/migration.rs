@@ -49,6 +49,7 @@ pub(crate) mod import;
 mod job;
 pub(crate) mod jobs;
 mod keys;
+mod line;
 pub(crate) mod lost;
 mod mover;
 pub(crate) mod peer;
@@ -298,8 +299,7 @@ pub(crate) fn on_order(core: &mut Core, order: KeyOrder) {
             let is_replica = core.replication.is_replica();
             // What is on its way in is nothing that was left behind.
             let slots = slots.difference(&core.migrations.imports.slots());
-            let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
-            let _ = reply.send(if is_replica { 0 } else { keys });
+            let _ = reply.send(if is_replica { 0 } else { lost::keys_until_gone(core, &slots) });
         }
         KeyOrder::Claimed { client, result } => import::on_claimed(core, client, result),
         KeyOrder::Delivered { lock, arrived, token, result, connection } => {

@@ -58,6 +58,22 @@ const SUBCOMMANDS: &[Command] = &[
         ..SUB
     },
     Command {
+        name: "resume",
+        arity: 3,
+        complexity: "O(1)",
+        summary: "Lets slots whose connection broke come by this one, and tells how far they are.",
+        handler: resume,
+        ..SUB
+    },
+    Command {
+        name: "abandon",
+        arity: 2,
+        complexity: "O(1)",
+        summary: "Says that the slots which came by this connection will come by no other.",
+        handler: abandon,
+        ..SUB
+    },
+    Command {
         name: "command-clock",
         arity: 3,
         flags: Flags::ADMIN.and(Flags::LOADING).and(Flags::STALE).and(Flags::NOSCRIPT),
@@ -102,6 +118,20 @@ fn take_in(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// `HOLDFAST FEED requests`.
 fn feed(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     import::feed(ctx.core, ctx.client, args.get(2).copied().unwrap_or_default())?;
+    ctx.reply.ok();
+    Ok(Outcome::Done)
+}
+
+/// `HOLDFAST RESUME job`.
+fn resume(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    let place = import::resume(ctx.core, ctx.client, args.get(2).copied().unwrap_or_default())?;
+    ctx.reply.bulk(place.to_string().as_bytes());
+    Ok(Outcome::Done)
+}
+
+/// `HOLDFAST ABANDON`.
+fn abandon(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
+    import::abandon(ctx.core, ctx.client);
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

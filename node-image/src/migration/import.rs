@@ -4,6 +4,8 @@
 //!   HOLDFAST TAKEIN source slots   the slots are emptied and marked durably; the stream may come
 //!   HOLDFAST FEED commands         some of the stream, run and logged like writes of this node
 //!   HOLDFAST TAKE epoch            all of it has come: this node claims the slots
+//!   HOLDFAST RESUME job            the stream goes on over this connection (`line.rs`)
+//!   HOLDFAST ABANDON               it will not
 //! ```
 //!
 //! What comes lies in the keyspace itself, in the tables of its slots, and enters the effect log as
@@ -12,7 +14,7 @@
 //! clients are sent to the owner, and whoever counts or walks keys passes them by. They do not
 //! expire here either, since the source may yet prolong them.
 //!
-//! An attempt lives as long as its connection. When that ends without a claim on its way, what came
+//! An attempt outlives its connection by seconds. When it ends without a claim under way, what came
 //! is deleted in slices, and *strays* in nodes.conf remembers it across a death. Whoever asks what
 //! became of the slots asks the cluster value: once it has said that they are not taken, it refuses
 //! the claim of this attempt.
@@ -31,6 +33,7 @@ use holdfast_wire::resp::request::{Limits, Parser, Step};
 use holdfast_wire::slot::SlotSet;
 
 use super::jobs::{Job, JobState};
+use super::line::{Place, RESUME_FOR};
 use super::{held_at, lost};
 use crate::bus::{Asker, ToBus};
 use crate::clients::ClientId;
@@ -39,6 +42,9 @@ use crate::core::Core;
 
 /// A source that says nothing for so long is gone; it speaks at least once a second.
 const SILENCE_MS: i64 = 10_000;
+
+/// How long one whose link broke is waited for: it may notice that a second later.
+const RESUME_MS: i64 = RESUME_FOR.as_millis() as i64 + 1000;
 
 /// Why an attempt ended whose source has gone.
 const SOURCE_LEFT: &str = "the source has ended the attempt: see there why";
@@ -63,6 +69,10 @@ struct Import {
     wanted: Option<(AnswerToken, u64, u64)>,
     /// The connection has ended.
     is_cut_off: bool,
+    /// How far the stream has run; none when it cannot be resumed.
+    place: Option<Place>,
+    /// Until when it waits for another connection.
+    waits_until_ms: Option<i64>,
 }
 
 /// All slots on their way in.
@@ -115,6 +125,9 @@ pub(crate) fn begin(
     if let Some(slot) = slots.iter().find(|slot| foreign(*slot)) {
         return Err(CommandError::text(format!("ERR slot {slot} is not owned by {source}")));
     }
+    drop_where(core, SOURCE_LEFT, |old| {
+        old.waits_until_ms.is_some() && old.slots.intersects(&slots)
+    });
     if core.migrations.imports.slots().intersects(&slots) {
         // An earlier attempt, whose connection this core has not seen end yet.
         return Err(CommandError::text(format!("{LATER} some of the slots are on their way")));
@@ -135,7 +148,17 @@ pub(crate) fn begin(
     let asker = Asker::Client(token);
     core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
     let arrival = Arrival::Flowing;
-    let import = Import { job, client, source, slots, arrival, wanted: None, is_cut_off: false };
+    let import = Import {
+        job,
+        client,
+        source,
+        slots,
+        arrival,
+        wanted: None,
+        is_cut_off: false,
+        place: name.map(|_| Place::default()),
+        waits_until_ms: None,
+    };
     core.migrations.imports.0.push(import);
     super::hide(core);
     super::told::tell(core);
@@ -153,7 +176,31 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, stream: &[u8]) -> Result<(
     core.store.set_expiry_rule(ExpiryRule::Ignore);
     let result = run_all(core, client, &slots, stream);
     core.choose_expiry_rule();
+    if let Some(import) = core.migrations.imports.of(client) {
+        import.place = import.place.filter(|_| result.is_ok()).map(|place| place.behind(stream));
+    }
     result
+}
+
+/// RESUME: tells where the stream stands. Nothing more is taken from the former connection.
+pub(crate) fn resume(core: &mut Core, client: ClientId, job: &[u8]) -> Result<Place, CommandError> {
+    let imports = &mut core.migrations.imports;
+    let is_free = imports.of(client).is_none();
+    let named = imports.0.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
+    let Some((place, import)) = named.and_then(|import| Some((import.place?, import))) else {
+        return Err(CommandError::new("ERR no such migration can be resumed here"));
+    };
+    (import.is_cut_off, import.waits_until_ms) = (false, None);
+    let former = std::mem::replace(&mut import.client, client);
+    core.close(former);
+    Ok(place)
+}
+
+/// ABANDON: the attempt ends with this connection.
+pub(crate) fn abandon(core: &mut Core, client: ClientId) {
+    if let Some(import) = core.migrations.imports.of(client) {
+        import.place = None;
+    }
 }
 
 fn run_all(
@@ -191,6 +238,7 @@ pub(crate) fn take(
     let offset = core.log.end();
     if let Some(import) = core.migrations.imports.of(client) {
         import.wanted = Some((token, epoch_max, offset));
+        import.place = None;
     }
     Ok(token)
 }
@@ -247,7 +295,9 @@ pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), S
 pub(super) fn on_client_closed(core: &mut Core, client: ClientId) {
     let Some(import) = core.migrations.imports.of(client) else { return };
     import.is_cut_off = true;
-    if import.arrival.abandoned() == Verdict::Drop {
+    if import.place.is_some() {
+        import.waits_until_ms = Some(core.now_ms + RESUME_MS);
+    } else if import.arrival.abandoned() == Verdict::Drop {
         tracing::warn!("A slot migration from {} broke off.", import.source);
         drop_where(core, SOURCE_LEFT, |import| import.client == client);
     }
@@ -296,6 +346,12 @@ pub(super) fn cron(core: &mut Core) {
     let gone: Vec<ClientId> = flowing.map(|import| import.client).filter(silent).collect();
     for client in gone {
         core.close(client);
+    }
+    let now_ms = core.now_ms;
+    let is_over = |import: &Import| import.waits_until_ms.is_some_and(|until| until < now_ms);
+    if core.migrations.imports.0.iter().any(is_over) {
+        tracing::warn!("A slot migration broke off, and its source has not come back.");
+        drop_where(core, SOURCE_LEFT, is_over);
     }
 }
 

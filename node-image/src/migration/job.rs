@@ -1,7 +1,7 @@
 //! One job of CLUSTER MIGRATESLOTS, from its order to its end, on a thread of its own.
 //!
 //! An attempt moves all slots of the job at once (`transfer.rs`). What can break off an attempt
-//! before the target is told to take the slots (a connection, a flush of all keys) costs nothing
+//! before the target is told to take the slots (a link that stays broken, a flush) costs nothing
 //! but time: the target drops what it has, and the next attempt begins anew, for a while. Once the
 //! target has been told, the job ends only when it knows whose the slots are ([`settle`]); a node
 //! that finds such a word in its nodes.conf when it starts does the same before it serves them.
@@ -192,15 +192,15 @@ fn wait_until_clean(job: &Job, road: &Road) -> Result<(), JobError> {
     if is_replaced(job, road) {
         return Err(JobError::Replaced);
     }
-    let (mut fewest, mut progress) = (u64::MAX, Instant::now());
+    let (mut before, mut progress) = (u64::MAX, Instant::now());
     loop {
         let slots = job.slots.difference(&slots_here(job, road));
         let left = road.ask_core(|reply| KeyOrder::Count { slots, reply })?;
         if left == 0 {
             return Ok(());
         }
-        if left < fewest {
-            (fewest, progress) = (left, Instant::now());
+        if left != before {
+            (before, progress) = (left, Instant::now());
         } else if progress.elapsed() >= OWN_PATIENCE {
             return Err(JobError::NotClean(left));
         }

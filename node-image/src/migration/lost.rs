@@ -84,6 +84,14 @@ pub(super) fn any_of(core: &Core, slots: &SlotSet) -> bool {
     core.migrations.lost.slots.intersects(slots)
 }
 
+/// How many keys must go until these slots have none: theirs, and those whose turn comes first.
+pub(super) fn keys_until_gone(core: &Core, slots: &SlotSet) -> u64 {
+    let keys = |slot| core.store.slot_len(slot) as u64;
+    let last = slots.iter().filter(|slot| keys(*slot) > 0).last();
+    let all = core.migrations.lost.slots.union(slots);
+    all.iter().take_while(|slot| Some(*slot) <= last).map(keys).sum()
+}
+
 /// True when keys are to be deleted now. While writes are paused the log stands still: a successor
 /// may be about to go on from its end.
 pub(super) fn may_go_on(core: &Core) -> bool {
@@ -138,6 +146,11 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
             break;
         }
     }
+}
+
+/// Memory is short: some go at once, before any key that is served. False when there are none.
+pub(crate) fn make_room(core: &mut Core) -> bool {
+    core.migrations.lost.first().map(|slot| delete_some(core, slot)).is_some()
 }
 
 /// The node ends: what it leaves on disk is what it owns, if that is soon done. nodes.conf

@@ -9,7 +9,6 @@
 //! does. What the slots are worth to whom at each moment is said by `handover`; this file does
 //! what it says. Not known here: what becomes of slots after the target fell silent (`job.rs`).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
@@ -19,7 +18,7 @@ use holdfast_cluster::TransitChange;
 use holdfast_cluster::handover::{Departure, News, Step};
 use holdfast_store::Limits;
 use holdfast_wire::resp::Value;
-use holdfast_wire::resp::request::{self, Parser, encode_into};
+use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::SlotSet;
 
 use super::consent::{Leave, Second, Unheard};
@@ -27,13 +26,10 @@ use super::export::Piece;
 use super::flow::Flow;
 use super::job::{JobError, Road, connect, open_again, settle, slot_words};
 use super::jobs::Job;
+use super::line::{Line, PATIENCE};
 use super::peer::{Peer, PeerError};
 use super::{KeyOrder, held_at, pieces};
 use crate::clock::unix_ms;
-
-/// A FEED has about so many bytes, and so many are on their way at the same time.
-const FEED_BYTES: usize = 32 * 1024;
-const AHEAD: usize = 4;
 
 /// While keys are still to come nobody waits for changes, and they gather for so long: each FEED
 /// wakes the target and its replicas.
@@ -47,9 +43,6 @@ const NEARLY_DONE_BYTES: usize = 64 * 1024;
 /// served for so many times as long.
 const CLOSED_FOR: Duration = Duration::from_millis(10);
 const SERVED_BETWEEN: u32 = 20;
-
-/// How long an answer is waited for; the target may have a long command of its own to run.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// How long the target may say that it is still busy with the slots' past.
 const CLEANING_PATIENCE: Duration = Duration::from_mins(1);
@@ -68,131 +61,6 @@ const REFUSALS_MAX: u32 = 50;
 /// Between two looks at what the threads have to say, and two signs of life.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 const SPEAK_EVERY: Duration = Duration::from_secs(1);
-
-/// What the core counts as on its way, and keys in it.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-struct Weight {
-    bytes: usize,
-    changes: usize,
-    keys: u64,
-}
-
-/// The stream to the target.
-struct Line<'a> {
-    job: &'a Job,
-    road: &'a Road,
-    peer: Peer,
-    flow: Arc<Flow>,
-    db: usize,
-    buffer: Vec<u8>,
-    /// Of what is in the buffer.
-    weight: Weight,
-    /// Of each FEED that was not answered.
-    unanswered: VecDeque<Weight>,
-    /// The slots are closed: clients wait for the rest, which is sent without waiting for answers.
-    hurries: bool,
-    spoke: Instant,
-}
-
-impl Line<'_> {
-    /// Adds a request.
-    fn request(&mut self, words: &[&[u8]]) -> Result<(), PeerError> {
-        encode_into(&mut self.buffer, words);
-        if self.buffer.len() >= FEED_BYTES { self.flush() } else { Ok(()) }
-    }
-
-    fn select(&mut self, db: usize) -> Result<(), PeerError> {
-        if std::mem::replace(&mut self.db, db) == db {
-            return Ok(());
-        }
-        self.request(&[b"SELECT", db.to_string().as_bytes()])
-    }
-
-    /// Adds requests of the log; many of them are cut into several FEEDs.
-    fn effects(&mut self, bytes: &[u8]) -> Result<(), PeerError> {
-        let limits = request::Limits::authenticated(usize::MAX);
-        let (mut parser, mut at) = (Parser::new(), 0);
-        while self.buffer.len() + bytes.len() - at > FEED_BYTES {
-            let Ok(request::Step::Request { end }) = parser.next(bytes, at, &limits) else { break };
-            self.buffer.extend_from_slice(bytes.get(at..end).unwrap_or_default());
-            at = end;
-            if self.buffer.len() >= FEED_BYTES {
-                self.flush()?;
-            }
-        }
-        self.buffer.extend_from_slice(bytes.get(at..).unwrap_or_default());
-        Ok(())
-    }
-
-    /// Nothing is to be sent or to be heard.
-    fn is_idle(&self) -> bool {
-        self.is_flushed() && self.unanswered.is_empty()
-    }
-
-    fn is_flushed(&self) -> bool {
-        self.buffer.is_empty() && self.weight == Weight::default()
-    }
-
-    fn flush(&mut self) -> Result<(), PeerError> {
-        if self.is_flushed() {
-            return Ok(());
-        }
-        self.feed()
-    }
-
-    fn feed(&mut self) -> Result<(), PeerError> {
-        let mut bytes = Vec::with_capacity(self.buffer.len() + 64);
-        encode_into(&mut bytes, &[&b"HOLDFAST"[..], b"FEED", &self.buffer]);
-        self.buffer.clear();
-        self.peer.send(&bytes)?;
-        self.spoke = Instant::now();
-        self.unanswered.push_back(std::mem::take(&mut self.weight));
-        while self.unanswered.len() > AHEAD && !self.hurries {
-            self.hear()?;
-        }
-        Ok(())
-    }
-
-    /// Waits for the answer to the oldest FEED.
-    fn hear(&mut self) -> Result<(), PeerError> {
-        let answer = self.peer.answer()?;
-        self.heard(&answer)
-    }
-
-    fn heard(&mut self, answer: &Value) -> Result<(), PeerError> {
-        if let Value::Error(text) = answer {
-            return Err(PeerError::Refused(String::from_utf8_lossy(text).into_owned()));
-        }
-        let Weight { bytes, changes, keys } = self.unanswered.pop_front().unwrap_or_default();
-        let now_ms = unix_ms();
-        self.job.keys_moved.fetch_add(keys, Relaxed);
-        self.job.bytes_moved.fetch_add((bytes + changes) as u64, Relaxed);
-        self.job.updated_ms.store(now_ms, Relaxed);
-        self.job.acked_ms.store(now_ms, Relaxed);
-        if self.flow.taken(bytes, changes, now_ms as i64) {
-            self.road.order(KeyOrder::Look);
-        }
-        Ok(())
-    }
-
-    /// Sends the rest: true when the target has taken everything by then. Where nothing is left, it
-    /// has still said that it listens.
-    fn finish_until(&mut self, until: Instant) -> Result<bool, PeerError> {
-        self.feed()?;
-        while !self.unanswered.is_empty() {
-            let Some(answer) = self.peer.answer_until(until)? else { return Ok(false) };
-            self.heard(&answer)?;
-        }
-        Ok(true)
-    }
-
-    fn hear_all(&mut self) -> Result<(), PeerError> {
-        while !self.unanswered.is_empty() {
-            self.hear()?;
-        }
-        Ok(())
-    }
-}
 
 /// See the head of this file.
 pub(super) struct Transfer<'a> {
@@ -232,12 +100,8 @@ impl<'a> Transfer<'a> {
         let (keys, limits) =
             begun.map_err(|reason| JobError::Refused { what: "read the keys", reason })?;
         job.keys_total.store(job.keys_moved.load(Relaxed) + keys, Relaxed);
-        let (buffer, unanswered, spoke) = (Vec::new(), VecDeque::new(), Instant::now());
-        let weight = Weight::default();
-        let (db, hurries) = (0, false);
-        let line = Line { job, road, peer, flow, db, buffer, weight, unanswered, hurries, spoke };
         let mut transfer = Transfer {
-            line,
+            line: Line::new(job, road, peer, flow),
             slots,
             feed,
             limits,
@@ -249,11 +113,14 @@ impl<'a> Transfer<'a> {
             unheard: Unheard::default(),
             second: Second::default(),
             refusals: 0,
-            close_after: spoke,
+            close_after: Instant::now(),
         };
         let result = transfer.pump();
         let result = transfer.end(result);
         road.order(KeyOrder::End { job: job.number });
+        if result.is_err() {
+            transfer.line.abandon();
+        }
         result
     }
 

@@ -17,11 +17,11 @@ use crate::nodes::{Cluster, PATIENCE, redis_cli, until};
 const LISTS: usize = 200;
 
 /// How a push is said: itself, or by a script.
-const PLAIN: &[&str] = &["RPUSH"];
+pub(crate) const PLAIN: &[&str] = &["RPUSH"];
 const SCRIPT: &[&str] = &["EVAL", "return redis.call('RPUSH', KEYS[1], ARGV[1])", "1"];
 
 /// Pushes numbers onto lists until told to stop; gives what was acknowledged for each list.
-fn writer(
+pub(crate) fn writer(
     push: &'static [&'static str],
     ports: Vec<u16>,
     stop: Arc<AtomicBool>,
@@ -43,7 +43,7 @@ fn writer(
     })
 }
 
-fn check(ports: &[u16], acknowledged: &BTreeMap<String, Vec<String>>) {
+pub(crate) fn check(ports: &[u16], acknowledged: &BTreeMap<String, Vec<String>>) {
     let mut client = ClusterClient::new(ports);
     for (key, ids) in acknowledged {
         let found = client.call(&["LRANGE", key, "0", "-1"], PATIENCE).unwrap();
@@ -51,13 +51,13 @@ fn check(ports: &[u16], acknowledged: &BTreeMap<String, Vec<String>>) {
     }
 }
 
-fn job_state(cluster: &Cluster, node: usize) -> (String, u64, String) {
+pub(crate) fn job_state(cluster: &Cluster, node: usize) -> (String, u64, String) {
     let jobs = cluster.nodes[node].state().migrations;
     let job = jobs.into_iter().rfind(|job| job.outgoing).expect("a job");
     (job.state, job.keys_moved, job.error)
 }
 
-fn wait_job(cluster: &Cluster, node: usize) -> u64 {
+pub(crate) fn wait_job(cluster: &Cluster, node: usize) -> u64 {
     until("the job ends", || {
         let (state, moved, error) = job_state(cluster, node);
         assert_ne!(state, "failed", "{error}");

@@ -1,0 +1,104 @@
+//! Moves that take their time: links break meanwhile, and what has left is deleted at the rate.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::migration::{PLAIN, check, job_state, wait_job, writer};
+use crate::nodes::{Cluster, until};
+
+const KEYS: u64 = 2000;
+
+/// The first node has so many keys in slot 3300, and gives away so many bytes a second.
+fn filled(rate: &str) -> Cluster {
+    let cluster = Cluster::create(
+        3,
+        0,
+        &["--holdfast-migration-rate", rate, "--enable-debug-command", "yes"],
+    );
+    let (mut source, value) = (cluster.nodes[0].open(), "v".repeat(1000));
+    (0..KEYS).for_each(|n| assert_eq!(source.text(&format!("SET {{b}}{n} {value}")), "OK"));
+    cluster
+}
+
+fn order(cluster: &Cluster, from: usize, to: usize) {
+    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 4000 NODE {}", cluster.nodes[to].id());
+    assert_eq!(cluster.nodes[from].control().text(&order), "OK");
+}
+
+fn keys_at(cluster: &Cluster, node: usize) -> u64 {
+    cluster.nodes[node].ask("CLUSTER COUNTKEYSINSLOT 3300").parse().unwrap()
+}
+
+#[test]
+fn a_move_goes_on_where_its_link_broke_and_no_change_is_run_twice() {
+    let (cluster, stop) = (filled("1000000"), Arc::new(AtomicBool::new(false)));
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let writing = writer(PLAIN, cluster.ports(), Arc::clone(&stop));
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
+    order(&cluster, 0, 2);
+    for round in 1..=10 {
+        until("more has moved", || (job_state(&cluster, 0).1 > round * 100).then_some(()));
+        let id = until("the link carries", || {
+            let clients = target.ask("CLIENT LIST");
+            let link = clients.lines().find(|line| line.contains("cmd=holdfast|feed"))?;
+            Some(link.split(' ').find_map(|word| word.strip_prefix("id="))?.to_owned())
+        });
+        assert_eq!(target.ask(&format!("CLIENT KILL ID {id}")), "1");
+        let resumed = || source.log().matches("is resumed").count() as u64;
+        until("it is resumed", || (resumed() >= round).then_some(()));
+    }
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
+    wait_job(&cluster, 0);
+    stop.store(true, Ordering::Relaxed);
+    check(&cluster.ports(), &writing.join().unwrap());
+    assert_eq!(keys_at(&cluster, 2), KEYS);
+    assert!(!source.log().contains("begins anew"), "{}", source.log());
+}
+
+#[test]
+fn a_stream_is_resumed_behind_what_has_run_and_not_at_all_behind_half_a_feed() {
+    let cluster = Cluster::create(3, 0, &[]);
+    let (source, job) = (cluster.nodes[0].id(), "a".repeat(40));
+    let [mut first, mut second, mut third] = [(); 3].map(|()| cluster.nodes[2].open());
+    let (resume, feed) = (format!("HOLDFAST RESUME {job}"), "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n");
+    assert!(first.text(&resume).starts_with("-ERR no such"));
+    assert_eq!(first.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {job}")), "OK");
+    first.call(&["HOLDFAST", "FEED", feed]).unwrap();
+    assert_eq!(second.text(&resume), format!("1-{:08x}", crc32c::crc32c(feed.as_bytes())));
+    assert!(first.call(&["HOLDFAST", "FEED", feed]).is_err(), "the former link has ended");
+    second.call(&["HOLDFAST", "FEED", &format!("{feed}*1")]).unwrap();
+    assert!(third.text(&resume).starts_with("-ERR no such"));
+}
+
+/// The slots have moved to the last node, and deleting them would take the first one hours.
+fn left_behind() -> Cluster {
+    let cluster = filled("0");
+    let source = &cluster.nodes[0];
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
+    order(&cluster, 0, 2);
+    until("all is sent", || source.log().contains("all keys are sent").then_some(()));
+    assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 1"), "OK");
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
+    until("the slots have left", || source.ask("GET b").starts_with("-MOVED").then_some(()));
+    cluster
+}
+
+#[test]
+fn keys_that_have_left_make_room_at_once_when_memory_is_short() {
+    let cluster = left_behind();
+    let source = &cluster.nodes[0];
+    let memory = source.ask("INFO memory");
+    let used = memory.lines().find_map(|line| line.strip_prefix("used_memory:")).unwrap();
+    let limit = used.parse::<u64>().unwrap() - KEYS * 500;
+    assert_eq!(source.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");
+    assert_eq!(source.ask("SET bar 1"), "OK");
+    assert_eq!(job_state(&cluster, 0).0, "running", "the others keep to the rate");
+}
+
+#[test]
+fn slots_that_come_back_do_not_wait_for_the_rate() {
+    let cluster = left_behind();
+    order(&cluster, 2, 0);
+    wait_job(&cluster, 2);
+    assert_eq!(keys_at(&cluster, 0), KEYS);
+}
