@@ -119,6 +119,8 @@ pub struct Stats {
     pub turns_us: Counter,
     /// Microseconds of the longest one.
     pub longest_turn_us: Gauge,
+    /// And of the longest slice of snapshots, by the same clock.
+    pub longest_slice_us: Gauge,
     /// Bytes on their way into the append-only file; the disk thread counts them down.
     pub aof_waiting_bytes: Arc<Gauge>,
     /// Connected clients.
@@ -195,5 +197,6 @@ impl Stats {
             counter.reset();
         }
         self.longest_turn_us.set(0);
+        self.longest_slice_us.set(0);
     }
 }

@@ -18,7 +18,7 @@ use super::form::Plain;
 use crate::aof::save::Save;
 use crate::config::Name;
 use crate::core::Core;
-use crate::latency::{Event, Stopwatch};
+use crate::latency::{Event, Stopwatch, thread_time};
 use crate::replication;
 
 /// Batches of a snapshot between core and encoder.
@@ -256,6 +256,7 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     // Little data is done with at once, however busy the core is.
     let is_new = std::mem::take(&mut core.persistence.snapshots.has_new);
     let budget = if is_urgent || is_new { URGENT_BUDGET } else { usual };
+    let work_began = (core.latency.counts_turns && !budget.is_zero()).then(thread_time);
     let (mut moved, mut spent) = (true, Duration::ZERO);
     while moved && spent < budget {
         moved = false;
@@ -267,6 +268,7 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     let snapshots = &mut core.persistence.snapshots;
     (snapshots.share, snapshots.has_more) = (share, moved && !rests);
     core.latency.note(Event::SnapshotSlice, core.now_ms, spent);
+    core.shared.stats.longest_slice_us.max(core.latency.took(work_began, spent).as_micros() as i64);
 }
 
 /// True when there is work for another turn at once.

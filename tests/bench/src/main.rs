@@ -15,6 +15,7 @@
 
 mod churn;
 mod client;
+mod confined;
 mod crowd;
 mod growth;
 mod histogram;

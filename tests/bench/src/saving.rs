@@ -50,8 +50,9 @@ pub fn value(random: &mut Random) -> &'static [u8] {
 }
 
 /// The figures of one save or sync, in the order of [`HEAD`].
-type Row = [f64; 7];
-const HEAD: &str = "    took s  before/s  during %    memory   turn ms    gap ms    beyond";
+type Row = [f64; 8];
+const HEAD: &str =
+    "    took s  before/s  during %    memory  slice ms   turn ms    gap ms    beyond";
 
 struct Bench<'a> {
     program: &'a Program,
@@ -226,15 +227,16 @@ impl Bench<'_> {
     ) -> Result<Row, Failure> {
         let began = Instant::now();
         let [_, before, ..] = self.watch(&|| Ok(()), &|_| Ok(began.elapsed() >= BEFORE))?;
-        let [took_s, during, memory, turn_ms, gap_ms, beyond_ms] = self.watch(begin, is_done)?;
-        Ok([took_s, before, 100.0 * during / before, memory, turn_ms, gap_ms, beyond_ms])
+        let [took_s, during, memory, slice_ms, turn_ms, gap_ms, beyond_ms] =
+            self.watch(begin, is_done)?;
+        Ok([took_s, before, 100.0 * during / before, memory, slice_ms, turn_ms, gap_ms, beyond_ms])
     }
 
     fn watch(
         &self,
         begin: &dyn Fn() -> Result<(), Failure>,
         is_done: &dyn Fn(&mut Client) -> Result<bool, Failure>,
-    ) -> Result<[f64; 6], Failure> {
+    ) -> Result<[f64; 7], Failure> {
         let is_over = AtomicBool::new(false);
         let mut client = self.server.client()?;
         client.ask(&["CONFIG", "RESETSTAT"])?;
@@ -269,9 +271,11 @@ impl Bench<'_> {
             (peak_bytes, threads.map(|one| one.join().unwrap_or(Err("a client ended".into()))))
         });
         let (took_s, gap_ms) = (began.elapsed().as_secs_f64(), gap_ms?);
-        let turn_us = client.info("stats", "holdfast_eventloop_duration_max_usec");
-        let turn_ms = turn_us.map_or(f64::NAN, |us| us as f64 / 1000.0);
+        let [slice_ms, turn_ms] = ["snapshot_slice", "eventloop_duration"].map(|name| {
+            let longest_us = client.info("stats", &format!("holdfast_{name}_max_usec"));
+            longest_us.map_or(f64::NAN, |us| us as f64 / 1000.0)
+        });
         let memory = peak_bytes? as f64 / rest_bytes as f64;
-        Ok([took_s, during?, memory, turn_ms, gap_ms, gap_ms - control_ms?])
+        Ok([took_s, during?, memory, slice_ms, turn_ms, gap_ms, gap_ms - control_ms?])
     }
 }

@@ -133,6 +133,11 @@ impl Server {
         Ok(rustix::thread::sched_setaffinity(Some(thread), &cores)?)
     }
 
+    /// The number of its process.
+    pub fn process(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Its port.
     pub fn port(&self) -> u16 {
         self.port

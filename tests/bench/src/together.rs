@@ -10,15 +10,20 @@ use holdfast_wire::resp::request::encode_into;
 
 use crate::Failure;
 use crate::client::Client;
+use crate::confined::Confined;
 use crate::saving::{KEY_BYTES, LOOK_EVERY, PATIENCE, value};
 use crate::servers::{Program, SLOTS_END, Server};
 use crate::workloads::{Keys, Random};
 
 const PIPELINE: usize = 16;
+/// The limit that node.md promises to get by with.
+const LIMIT_TIMES: f64 = 1.1;
 
 /// Measures once with so many bytes of data, half of which move.
 pub fn measure(program: &Program, bytes: f64) -> Result<(), Failure> {
+    let confined = Confined::new().inspect_err(|why| println!("NO LIMIT of memory: {why}")).ok();
     let (keys, source) = (Keys::new(bytes as usize / KEY_BYTES, true), program.start()?);
+    confined.iter().try_for_each(|group| group.add(source.process()))?;
     let mut client = source.client()?;
     let (replica, target) = (join(program, 2, &mut client)?, join(program, 4, &mut client)?);
     let mut random = Random(1);
@@ -26,6 +31,9 @@ pub fn measure(program: &Program, bytes: f64) -> Result<(), Failure> {
         client.say(&[b"SET", &key[..], value(&mut random)])?;
     }
     client.ask(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"])?;
+    if let Some(group) = &confined {
+        println!("the kernel allows it {} MB", group.limit(LIMIT_TIMES)? / 1_000_000);
+    }
     let (rest_bytes, began) = (source.rss_bytes()?, Instant::now());
     order(&mut replica.client()?, &format!("CLUSTER REPLICATE {}", id(&source)?))?;
     let (last, to) = (SLOTS_END / 2, id(&target)?);

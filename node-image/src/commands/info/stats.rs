@@ -76,6 +76,7 @@ pub(super) fn write(core: &mut Core, out: &mut String) {
         ("eventloop_cycles", stats.turns.get()),
         ("eventloop_duration_sum", stats.turns_us.get()),
         ("holdfast_eventloop_duration_max_usec", stats.longest_turn_us.get() as u64),
+        ("holdfast_snapshot_slice_max_usec", stats.longest_slice_us.get() as u64),
     ];
     append(out, &lines);
 }
