@@ -12,6 +12,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use crate::clients::ClientKind;
 use crate::core::Core;
 
 /// One part of so many goes to such work, as a rule and when time is scarce.
@@ -47,7 +48,9 @@ impl Pace {
     /// How long the work may take in this turn, which has taken so long; zero for not at all.
     /// `idle` is for turns in which nobody waits.
     pub(crate) fn slice(&mut self, core: &Core, turn_took: Duration, idle: Duration) -> Duration {
-        let is_busy = !core.to_flush.is_empty();
+        // A replica that is being sent a snapshot waits for nothing but this work.
+        let waits = |id| core.clients.get(id).is_some_and(|one| one.kind != ClientKind::Replica);
+        let is_busy = core.to_flush.iter().copied().any(waits);
         if *HAS_FEW_PROCESSORS {
             self.note(core.now_ms, if is_busy { turn_took } else { Duration::ZERO });
         }

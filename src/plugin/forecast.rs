@@ -96,6 +96,9 @@ fn notes(cluster: &RedisCluster, (shards, replicas): (u16, u8)) -> Vec<String> {
             "spec.scaleIn.maxStep allows {max_step} shards less at once: it will be refused"
         ));
     }
+    if shards != spec.shards && spec.rebalance.bandwidth_per_second.is_some() {
+        notes.push("small values take up to twice as long: deleting keeps to the rate".to_owned());
+    }
     if shards > spec.shards && spec.rebalance.policy == RebalancePolicy::Manual {
         notes.push("new shards get slots when kubectl holdfast rebalance asks for it".to_owned());
     }

@@ -246,10 +246,10 @@ fn write(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
         return Err(io::Error::other("too little room is left"));
     }
     file.write_all_at(piece, at)?;
-    let from = at - at % WRITE_OUT_BYTES;
-    if at + piece.len() as u64 >= from + WRITE_OUT_BYTES {
+    let [from, to] = [at, at + piece.len() as u64].map(|at| at - at % WRITE_OUT_BYTES);
+    if let Some(bytes) = NonZeroU64::new(to - from) {
         // Begins to write them out and does not wait. It is advice: nothing depends on it.
-        let _ = fadvise(file, from, NonZeroU64::new(WRITE_OUT_BYTES), Advice::DontNeed);
+        let _ = fadvise(file, from, Some(bytes), Advice::DontNeed);
     }
     Ok(())
 }

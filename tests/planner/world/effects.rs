@@ -318,7 +318,10 @@ impl World {
         match mode {
             FailoverMode::Graceful if !is_alive => return Err("the primary does not answer".into()),
             // A hand-over waits until the replica has all that was written.
-            FailoverMode::Graceful => self.replicate(),
+            FailoverMode::Graceful if self.nodes[&id].link_up => {
+                let all = self.nodes[&primary].keyed.clone();
+                self.nodes.get_mut(&id).unwrap().keyed = all;
+            }
             FailoverMode::Force if !self.has_majority() => return Err("no majority".into()),
             FailoverMode::Force if !self.nodes[&id].has_copy => return Err("no copy".into()),
             FailoverMode::Takeover if proof.is_none() => {

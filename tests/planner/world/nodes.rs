@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    pub(super) fn replicate(&mut self) {
+    fn replicate(&mut self) {
         for id in self.alive_ids() {
             let Some(primary) = self.nodes[&id].primary else { continue };
             let is_up = self.nodes.contains_key(&primary)
