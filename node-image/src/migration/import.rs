@@ -26,7 +26,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::handover::{Arrival, Verdict};
-use holdfast_cluster::{ClusterCommand, CommandFacts, TransitChange};
+use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::{Limits, Parser, Step};
@@ -300,6 +300,19 @@ pub(super) fn on_client_closed(core: &mut Core, client: ClientId) {
     } else if import.arrival.abandoned() == Verdict::Drop {
         tracing::warn!("A slot migration from {} broke off.", import.source);
         drop_where(core, SOURCE_LEFT, |import| import.client == client);
+    }
+}
+
+/// A new routing is about to count. Attempts whose slots come in the classic way end now: later
+/// they would take those keys with them.
+pub(super) fn before_routing(core: &mut Core, map: &SlotMap) {
+    let is_overtaken = |import: &Import| {
+        let is_mine = |slot| map.owner(slot).is_some_and(|owner| owner.id == map.my_id);
+        let comes = |slot| map.importing_from(slot).is_some() || is_mine(slot);
+        import.arrival == Arrival::Flowing && import.slots.iter().any(comes)
+    };
+    if core.migrations.imports.0.iter().any(is_overtaken) {
+        drop_where(core, "some of the slots come by SETSLOT", is_overtaken);
     }
 }
 

@@ -26,6 +26,8 @@ const IDLE_BUDGET: Duration = Duration::from_micros(500);
 const FINISH_BUDGET: Duration = Duration::from_secs(1);
 /// Keys between two looks at the watch.
 const KEYS_PER_LOOK: usize = 64;
+/// Keys that go in one step of eviction.
+const KEYS_FOR_ROOM: usize = 4;
 
 /// Slots whose keys are still to be deleted.
 #[derive(Debug, Default)]
@@ -111,6 +113,7 @@ pub(crate) fn forget(core: &mut Core) {
 
 /// A new routing is about to count: slots that may be filled again are emptied first.
 pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
+    super::import::before_routing(core, map);
     let strays = &map.transit.strays;
     if (core.migrations.lost.is_empty() && strays.is_empty()) || core.replication.is_replica() {
         return;
@@ -124,7 +127,7 @@ pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
     let lost = core.migrations.lost.slots.iter().filter(returns);
     let slots: SlotSet = lost.chain(left_behind.iter().filter(is_news)).collect();
     for slot in slots.iter() {
-        while delete_some(core, slot) {}
+        while delete_some(core, slot, KEYS_PER_LOOK) > 0 {}
     }
 }
 
@@ -141,7 +144,8 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
         && !core.migrations.lost.allowance.is_spent()
         && let Some(slot) = core.migrations.lost.first()
     {
-        delete_some(core, slot);
+        let bytes = delete_some(core, slot, KEYS_PER_LOOK);
+        core.migrations.lost.allowance.spend(bytes);
         if began.elapsed() >= slice {
             break;
         }
@@ -150,7 +154,7 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
 
 /// Memory is short: some go at once, before any key that is served. False when there are none.
 pub(crate) fn make_room(core: &mut Core) -> bool {
-    core.migrations.lost.first().map(|slot| delete_some(core, slot)).is_some()
+    core.migrations.lost.first().map(|slot| delete_some(core, slot, KEYS_FOR_ROOM)).is_some()
 }
 
 /// The node ends: what it leaves on disk is what it owns, if that is soon done. nodes.conf
@@ -160,13 +164,13 @@ pub(crate) fn finish(core: &mut Core) {
     while let Some(slot) = core.migrations.lost.first()
         && began.elapsed() < FINISH_BUDGET
     {
-        delete_some(core, slot);
+        delete_some(core, slot, KEYS_PER_LOOK);
     }
 }
 
-/// Deletes some keys of a slot; false when it has no more.
-fn delete_some(core: &mut Core, slot: Slot) -> bool {
-    let keys = core.store.keys_in_slot(slot, KEYS_PER_LOOK);
+/// Deletes some keys of a slot; tells their bytes for the rate, 0 when it has no more.
+fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
+    let keys = core.store.keys_in_slot(slot, count);
     for key in &keys {
         core.store.remove(0, key, core.now_ms);
         core.record_own_effect(0, key, &[b"DEL", &key[..]]);
@@ -175,9 +179,8 @@ fn delete_some(core: &mut Core, slot: Slot) -> bool {
     }
     let lost = &mut core.migrations.lost;
     lost.deleted += keys.len() as u64;
-    lost.allowance.spend(keys.iter().map(|key| key.len() + ENTRY_BYTES).sum());
     if !keys.is_empty() {
-        return true;
+        return keys.iter().map(|key| key.len() + ENTRY_BYTES).sum();
     }
     lost.slots.remove(slot);
     if lost.slots.is_empty() {
@@ -185,5 +188,5 @@ fn delete_some(core: &mut Core, slot: Slot) -> bool {
         let deleted = std::mem::take(&mut lost.deleted);
         tracing::warn!("Deleted {deleted} keys of slots that belong to other nodes now.");
     }
-    false
+    0
 }

@@ -70,6 +70,22 @@ fn a_stream_is_resumed_behind_what_has_run_and_not_at_all_behind_half_a_feed() {
     assert!(third.text(&resume).starts_with("-ERR no such"));
 }
 
+/// The story: the end of the wait deleted what had come in the classic way meanwhile.
+#[test]
+fn a_move_that_waits_for_its_source_gives_way_to_a_classic_one() {
+    let cluster = Cluster::create(3, 0, &[]);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);
+    assert_eq!(source.ask("SET b 1"), "OK");
+    let take_in = format!("HOLDFAST TAKEIN {} 0 4000 JOB {}", source.id(), "a".repeat(40));
+    assert_eq!(target.ask(&take_in), "OK");
+    assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())), "OK");
+    assert_eq!(source.ask(&format!("MIGRATE 127.0.0.1 {} b 0 5000", target.port)), "OK");
+    assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 NODE {}", target.id())), "OK");
+    let has_ended = || target.state().migrations.iter().all(|job| job.state == "failed");
+    until("the move has ended", || has_ended().then_some(()));
+    assert_eq!(target.ask("GET b"), "1");
+}
+
 /// The slots have moved to the last node, and deleting them would take the first one hours.
 fn left_behind() -> Cluster {
     let cluster = filled("0");

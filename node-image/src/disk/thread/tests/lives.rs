@@ -27,6 +27,12 @@ impl Dice {
     }
 }
 
+fn request(value: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_command(&mut bytes, &[&b"RPUSH"[..], b"list", value]);
+    bytes
+}
+
 #[derive(Debug, Default)]
 struct Counts {
     torn: usize,
@@ -68,6 +74,11 @@ impl Machine<'_> {
                     assert!(words.last() == next, "seed {seed}: write {found} is another");
                     found += 1;
                 }
+                Loaded::Log { begin, bytes } => {
+                    let (value, end) = &self.writes[found - 1];
+                    let is_in_place = begin + bytes.len() as u64 == *end;
+                    assert!(is_in_place && bytes == request(value), "seed {seed}: the log");
+                }
                 _ => {}
             }
         }
@@ -83,8 +94,7 @@ impl Machine<'_> {
         let mut value = self.dice.roll(1 << 30).to_string().into_bytes();
         let bytes_max = [10, 300, 3 * PAGE][self.dice.roll(3)];
         value.resize(value.len() + self.dice.roll(bytes_max), b"v\0\n#"[self.dice.roll(4)]);
-        let mut bytes = Vec::new();
-        write_command(&mut bytes, &[&b"RPUSH"[..], b"list", &value]);
+        let bytes = request(&value);
         let end = self.end() + bytes.len() as u64;
         self.writes.push((value, end));
         let time_s = (self.dice.roll(7) == 0).then_some(1_798_150_000);
@@ -108,7 +118,9 @@ impl Machine<'_> {
         let (mut disk, told) = disk_in(&self.names.dir);
         disk.take(ToDisk::Open { set: Box::new(self.start()), offset: self.end() });
         let names = StreamNames { id: [b'0' + life as u8; 40], second: None };
-        let (is_always, mut base) = (self.dice.roll(2) == 0, None);
+        // When a second has passed is said by the dice, not by the clock.
+        disk.take(ToDisk::Fsync([Fsync::Always, Fsync::No][self.dice.roll(2)]));
+        let mut base = None;
         for _ in 0..self.dice.roll(16) {
             match self.dice.roll(40) {
                 0 => MEDIUM.with_borrow_mut(|medium| medium.fails = true),
@@ -118,7 +130,8 @@ impl Machine<'_> {
                 14..28 => self.append(&mut disk, names),
                 turn => {
                     disk.write();
-                    if is_always || turn % 4 == 0 {
+                    disk.sync_when_due();
+                    if turn % 4 == 0 {
                         disk.sync();
                     }
                 }
