@@ -229,10 +229,14 @@ fn is_hole(rest: &[u8], offset: u64, follows_ours: bool) -> bool {
     });
     // A file of another server has no such lines, and nothing to tell a lost page by.
     let mut is_ours = follows_ours || offset > 0 || rest.iter().all(|byte| *byte == 0);
+    // Earlier crashes may have left the times of batches that were cut.
+    let is_stamp = |line: &&[u8]| line.starts_with(b"#TS:") && line.len() <= STAMP_BYTES_MAX;
+    let stamps = rest.split_inclusive(|byte| *byte == b'\n').take_while(is_stamp);
+    let first_line_max = stamps.map(<[u8]>::len).sum::<usize>() + STAMP_BYTES_MAX;
     let mut damaged = rest.len();
     for (at, line) in lines {
         is_ours = true;
-        if at <= STAMP_BYTES_MAX {
+        if at <= first_line_max {
             continue;
         }
         if line.is_durable_before {

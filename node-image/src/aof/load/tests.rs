@@ -187,3 +187,14 @@ fn commands_of_another_server_are_loaded_and_end_what_is_known_of_the_log() {
     let (commands, _, end) = load_bytes(&all.bytes).unwrap();
     assert_eq!((commands, end), (4, None));
 }
+
+/// The story (seed 3611 of the disk's simulator): behind two times the batch's own line was taken
+/// for a later one that vouched for it, and the start was refused.
+#[test]
+fn a_batch_behind_the_times_that_earlier_crashes_left_is_cut_when_it_loses_a_page() {
+    let all = written(7, |_| true);
+    let (whole, last) = all.bytes.split_at(all.ends[6]);
+    let mut bytes = [whole, b"#TS:1798140000\r\n", last].concat();
+    bytes.iter_mut().rev().take(5).for_each(|byte| *byte = 0);
+    assert_eq!(load_bytes(&bytes).unwrap().0, 6);
+}
