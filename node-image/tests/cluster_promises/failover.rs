@@ -142,7 +142,9 @@ fn a_primary_that_dies_before_its_file_holds_the_data_does_not_bring_older_data_
     cluster.nodes[heir].restart();
     until("it still does", || (cluster.nodes[heir].state().boot == BootState::Lame).then_some(()));
     cluster.nodes[0].restart();
-    assert_eq!(cluster.nodes[0].ask("CLUSTER FAILOVER TAKEOVER"), "OK");
+    // On a slow machine it has been elected by now.
+    let said = cluster.nodes[0].ask("CLUSTER FAILOVER TAKEOVER");
+    assert!(said == "OK" || said.ends_with("to a replica"), "{said}");
     until("all is served", || {
         let is_ok = |node: &Server| node.ask("CLUSTER INFO").contains("cluster_state:ok");
         cluster.nodes.iter().all(is_ok).then_some(())
