@@ -224,7 +224,7 @@ pub enum KeyOrder {
         /// Gets the answer.
         reply: mpsc::Sender<told::Heard>,
     },
-    /// How many keys these slots still have here; 0 on a replica, whose primary knows better.
+    /// How many keys must go until these slots are empty; 0 on a replica, whose primary knows.
     Count {
         /// The slots.
         slots: SlotSet,

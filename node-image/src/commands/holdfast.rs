@@ -131,7 +131,7 @@ fn resume(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 /// `HOLDFAST ABANDON`.
 fn abandon(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    import::abandon(ctx.core, ctx.client);
+    import::abandon(ctx.core, ctx.client)?;
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -47,7 +47,6 @@ mod tests {
     use super::*;
     use crate::output::Output;
 
-    /// The story: a megabyte of a full sync went to the socket at once, and took up to 20 ms.
     #[test]
     fn large_pieces_leave_a_ration_at_a_time_and_in_order() {
         let (mut output, mut socket) = (Output::default(), Vec::new());

@@ -46,6 +46,9 @@ const SILENCE_MS: i64 = 10_000;
 /// How long one whose link broke is waited for: it may notice that a second later.
 const RESUME_MS: i64 = RESUME_FOR.as_millis() as i64 + 1000;
 
+const NO_IMPORT: CommandError =
+    CommandError::new("ERR no slots are on their way on this connection");
+
 /// Why an attempt ended whose source has gone.
 const SOURCE_LEFT: &str = "the source has ended the attempt: see there why";
 
@@ -169,7 +172,7 @@ pub(crate) fn begin(
 pub(crate) fn feed(core: &mut Core, client: ClientId, stream: &[u8]) -> Result<(), CommandError> {
     let import = core.migrations.imports.of(client);
     let Some(import) = import.filter(|import| import.arrival == Arrival::Flowing) else {
-        return Err(CommandError::new("ERR no slots are on their way on this connection"));
+        return Err(NO_IMPORT);
     };
     import.job.received(stream.len());
     let slots = import.slots.clone();
@@ -197,10 +200,9 @@ pub(crate) fn resume(core: &mut Core, client: ClientId, job: &[u8]) -> Result<Pl
 }
 
 /// ABANDON: the attempt ends with this connection.
-pub(crate) fn abandon(core: &mut Core, client: ClientId) {
-    if let Some(import) = core.migrations.imports.of(client) {
-        import.place = None;
-    }
+pub(crate) fn abandon(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
+    core.migrations.imports.of(client).ok_or(NO_IMPORT)?.place = None;
+    Ok(())
 }
 
 fn run_all(
@@ -232,7 +234,7 @@ pub(crate) fn take(
     token: impl FnOnce(&mut Core) -> AnswerToken,
 ) -> Result<AnswerToken, CommandError> {
     if core.migrations.imports.of(client).is_none_or(|import| import.wanted.is_some()) {
-        return Err(CommandError::new("ERR no slots are on their way on this connection"));
+        return Err(NO_IMPORT);
     }
     let token = token(core);
     let offset = core.log.end();

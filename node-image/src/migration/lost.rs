@@ -154,7 +154,9 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
 
 /// Memory is short: some go at once, before any key that is served. False when there are none.
 pub(crate) fn make_room(core: &mut Core) -> bool {
-    core.migrations.lost.first().map(|slot| delete_some(core, slot, KEYS_FOR_ROOM)).is_some()
+    // Asked for each key that is evicted: all bits are searched only once a deletion has begun.
+    core.migrations.lost.deleted > 0
+        && core.migrations.lost.first().map(|slot| delete_some(core, slot, KEYS_FOR_ROOM)).is_some()
 }
 
 /// The node ends: what it leaves on disk is what it owns, if that is soon done. nodes.conf

@@ -70,6 +70,17 @@ fn a_stream_is_resumed_behind_what_has_run_and_not_at_all_behind_half_a_feed() {
     assert!(third.text(&resume).starts_with("-ERR no such"));
 }
 
+#[test]
+fn a_stream_that_was_abandoned_is_not_resumed() {
+    let cluster = Cluster::create(3, 0, &[]);
+    let (source, job) = (cluster.nodes[0].id(), "a".repeat(40));
+    let mut link = cluster.nodes[2].open();
+    assert!(link.text("HOLDFAST ABANDON").starts_with("-ERR no slots"));
+    assert_eq!(link.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {job}")), "OK");
+    assert_eq!(link.text("HOLDFAST ABANDON"), "OK");
+    assert!(cluster.nodes[2].ask(&format!("HOLDFAST RESUME {job}")).starts_with("-ERR no such"));
+}
+
 /// The story: the end of the wait deleted what had come in the classic way meanwhile.
 #[test]
 fn a_move_that_waits_for_its_source_gives_way_to_a_classic_one() {
