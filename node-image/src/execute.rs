@@ -13,6 +13,7 @@ mod input;
 mod lane;
 mod measured;
 mod said;
+mod stream;
 mod unblock;
 
 use std::time::{Duration, Instant};
@@ -30,6 +31,7 @@ use crate::monitor::Source;
 
 pub(crate) use checks::is_admitted;
 pub(crate) use input::{go_on, let_go_on};
+pub(crate) use stream::Stream;
 pub(crate) use unblock::forget;
 pub use unblock::{count_waiting, expire_blocked, serve_touched, unblock};
 
@@ -435,7 +437,11 @@ fn replay_with(
     let translated = core.config.renamed.translated(args).unwrap_or_default();
     let args = translated.as_deref().unwrap_or(args);
     let command = checks::find(args)?;
-    let slot = if core.is_cluster() { checks::first_slot(command, args) } else { None };
+    let slot = match command.first_key().and_then(|at| args.get(at)) {
+        Some(key) if command.is_plain => core.store.attend(key),
+        _ if core.is_cluster() => checks::first_slot(command, args),
+        _ => None,
+    };
     if !admits(command, slot) {
         return Err(CommandError::new("ERR this is not about the slots on their way"));
     }

@@ -204,7 +204,7 @@ impl Batch<'_> {
 
 /// Calls with the arguments that lie at these places. Most requests have few: those need no
 /// allocation.
-fn with_args<R>(
+pub(super) fn with_args<R>(
     input: &[u8],
     ranges: &[std::ops::Range<usize>],
     call: impl FnOnce(&[&[u8]]) -> R,

@@ -2,22 +2,24 @@
 //!
 //! Not known here: the link that brings it.
 
-use std::ops::Range;
-
-use holdfast_wire::resp::request::{Limits, Parser, Step};
-
 use super::link::READ_BYTES;
 use crate::core::Core;
+use crate::execute::Stream;
 
 /// Applies every whole request that has come.
 pub(super) fn apply(core: &mut Core) -> Result<(), String> {
-    let limits = Limits::authenticated(usize::MAX >> 1);
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     let input = std::mem::take(&mut following.input);
     let mut parser = std::mem::take(&mut following.parser);
     // Taken as well: a request of the stream may ask how much of the input is left.
     let mut at = std::mem::take(&mut following.at);
-    let result = apply_all(core, &input, &mut parser, &mut at, &limits);
+    let client = core.primary_client;
+    let mut stream = Stream { client, input: &input, parser: &mut parser, at: &mut at };
+    let result = stream.run(core, |core, args, raw| {
+        core.apply_replicated(args, raw);
+        Ok(())
+    });
+    let result = result.map_err(|error| error.as_str().trim_start_matches("ERR ").to_owned());
     let Some(following) = &mut core.replication.following else { return result };
     following.input = input;
     following.parser = parser;
@@ -27,32 +29,4 @@ pub(super) fn apply(core: &mut Core) -> Result<(), String> {
         following.at = 0;
     }
     result
-}
-
-fn apply_all(
-    core: &mut Core,
-    input: &[u8],
-    parser: &mut Parser,
-    at: &mut usize,
-    limits: &Limits,
-) -> Result<(), String> {
-    loop {
-        let step = parser.next(input, *at, limits).map_err(|error| error.to_string())?;
-        match step {
-            Step::Incomplete => return Ok(()),
-            Step::Request { end } => {
-                let raw = input.get(*at..end).unwrap_or_default();
-                let arg = |range: &Range<usize>| input.get(range.clone());
-                let args: Vec<&[u8]> = parser.args().iter().filter_map(arg).collect();
-                core.apply_replicated(&args, raw);
-                *at = end;
-            }
-            Step::Inline { words, end } => {
-                let raw = input.get(*at..end).unwrap_or_default();
-                let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-                core.apply_replicated(&args, raw);
-                *at = end;
-            }
-        }
-    }
 }
