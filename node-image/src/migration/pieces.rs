@@ -6,6 +6,8 @@
 //!
 //! Not known here: sockets, and who asks for it.
 
+use std::collections::BTreeSet;
+
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::stream::{Log, Stream, StreamId};
 use holdfast_store::{Limits, Value};
@@ -122,18 +124,47 @@ fn collection(key: &[u8], value: &Value, tell: &mut Tell<'_>) {
             }
         }
         Value::Stream(stream) => {
-            entries(key, &stream.log, tell);
+            let gone = pending_and_gone(stream);
+            entries(key, &stream.log, &gone, tell);
             groups(key, stream, tell);
+            finish(key, &stream.log, &gone, tell);
         }
     }
 }
 
-fn entries(key: &[u8], log: &Log, tell: &mut Tell<'_>) {
+/// Ids that a consumer has not acknowledged, and whose entries were deleted or trimmed. XCLAIM
+/// passes them by, so that each has a stand-in until it is claimed.
+fn pending_and_gone(stream: &Stream) -> BTreeSet<StreamId> {
+    let pending = stream.groups.iter().flat_map(|(_, group)| group.pending().iter());
+    pending.map(|(id, _)| id).filter(|id| stream.log.get(*id).is_none()).collect()
+}
+
+fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Tell<'_>) {
+    let mut gone = gone.iter().peekable();
+    let stand_in = |id: &StreamId, tell: &mut Tell<'_>| {
+        tell(&[b"XADD", key, id.to_string().as_bytes(), b"", b""]);
+    };
     for entry in log.iter(StreamId::MIN, StreamId::MAX) {
+        while let Some(id) = gone.next_if(|id| **id < entry.id) {
+            stand_in(id, tell);
+        }
         let mut words = vec![b"XADD".to_vec(), key.to_vec(), entry.id.to_string().into_bytes()];
         words.extend(entry.fields().flat_map(|(name, value)| [name.to_vec(), value.to_vec()]));
         tell(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
     }
+    gone.for_each(|id| stand_in(id, tell));
+}
+
+/// Takes the stand-ins away, and sets the counters. Those in front are trimmed, which unlike a
+/// deletion leaves no mark that XSETID could not take back.
+fn finish(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Tell<'_>) {
+    let first = log.first_id();
+    for id in gone.range(..first).step_by(COMMAND_WORDS).chain([&first]) {
+        tell(&[b"XTRIM", key, b"MINID", id.to_string().as_bytes()]);
+    }
+    let mut row = Row::new("XDEL", key, tell);
+    gone.range(first..).for_each(|id| row.add([id.to_string().as_bytes()]));
+    row.end();
     let (last, added) = (log.last_id.to_string(), log.entries_added.to_string());
     let deleted = log.max_deleted_id.to_string();
     let (last, added, deleted) = (last.as_bytes(), added.as_bytes(), deleted.as_bytes());

@@ -453,6 +453,9 @@ fn every_type_arrives_as_it_was_while_commands_read_what_has_not_been_sent() {
     pour(source.port, &large.map(|line| words(&line)).collect::<Vec<_>>());
     run("XGROUP CREATE {b}stream group 0");
     run("XREADGROUP GROUP group consumer COUNT 5 STREAMS {b}stream >");
+    // Pending entries outlive these.
+    run("XTRIM {b}stream MINID 2");
+    run("XDEL {b}stream 3-1");
     run("HPEXPIRE {b}hash 1000000 FIELDS 1 field7");
     run("SET {b}text text PX 1000000");
     run("APPEND {b}long something");
@@ -479,6 +482,7 @@ fn every_type_arrives_as_it_was_while_commands_read_what_has_not_been_sent() {
         names.iter().map(|name| node.ask(&format!("DEBUG DIGEST-VALUE {{b}}{name}"))).collect()
     };
     let before = digests(source);
+    let groups = source.ask("XINFO GROUPS {b}stream");
     assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 0"), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
     wait_job(&cluster, 0);
@@ -486,6 +490,7 @@ fn every_type_arrives_as_it_was_while_commands_read_what_has_not_been_sent() {
     for (name, (before, after)) in names.iter().zip(before.iter().zip(&after)) {
         assert_eq!(before, after, "{name}");
     }
+    assert_eq!(target.ask("XINFO GROUPS {b}stream"), groups);
     let pending = target.ask("XPENDING {b}stream group");
     assert_eq!(pending, "[5, 1-1, 5-1, [[consumer, 5]]]");
     assert!(target.ask("PTTL {b}text").parse::<i64>().unwrap() > 0);
