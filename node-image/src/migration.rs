@@ -309,9 +309,9 @@ pub(crate) fn on_order(core: &mut Core, order: KeyOrder) {
 }
 
 /// When clients that may be waiting for the target of a migration try again, though it is silent;
-/// or when the rate allows more.
+/// or when rate and pace allow more.
 pub(crate) fn look_again_ms(core: &Core) -> i64 {
-    if core.migrations.exports.waits_for_rate() || core.migrations.lost.waits_for_rate() {
+    if core.migrations.exports.waits_for_time() || core.migrations.lost.waits_for_time() {
         return core.now_ms + rate::LOOK_MS;
     }
     let may_wait = core.migrations.exports.is_any() && !core.paused.is_empty();

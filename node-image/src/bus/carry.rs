@@ -10,7 +10,8 @@ use crate::disk::keeper::ToKeeper;
 use crate::messages::ToCore;
 
 impl Bus {
-    pub(super) fn carry(&mut self, ready: Ready) {
+    pub(super) fn carry(&mut self, mut ready: Ready) {
+        let to_bystanders = self.take_for_bystanders(&mut ready);
         ready.log.iter().for_each(log);
         if let Some(RoleChange::ReplicaOf { .. }) = ready.role {
             // Whoever hears from us that another node serves takes our leave for void.
@@ -51,6 +52,7 @@ impl Bus {
         if let Some(role) = ends {
             self.tell_core(FromBus::Role(role));
         }
+        self.carry_links(Vec::new(), Vec::new(), to_bystanders);
         if let Some(slots) = ready.drop_slots {
             self.tell_core(FromBus::DropSlots(slots));
         }
@@ -78,6 +80,19 @@ impl Bus {
             self.answer_when_durable(answer);
         }
         self.view_is_old |= !ready.is_sign_only;
+    }
+
+    /// While slots change hands clients wait until the source and both cores know of it. Frames for
+    /// all others, each of which wakes a node, go behind that.
+    fn take_for_bystanders(&self, ready: &mut Ready) -> Vec<holdfast_cluster::Send> {
+        let is_routing_alone =
+            ready.routing.is_some() && ready.role.is_none() && ready.close.is_empty();
+        if !is_routing_alone || !self.jobs.any_running() {
+            return Vec::new();
+        }
+        let links = |source| self.node.links_with(source, false);
+        let to_sources: Vec<_> = self.jobs.sources().flat_map(links).collect();
+        ready.send.extract_if(.., |frame| !to_sources.contains(&frame.link)).collect()
     }
 
     fn show_lease(&self, lease: Option<Lease>) {

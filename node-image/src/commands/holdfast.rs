@@ -117,8 +117,8 @@ fn take_in(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 /// `HOLDFAST FEED requests`.
 fn feed(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    import::feed(ctx.core, ctx.client, args.get(2).copied().unwrap_or_default())?;
-    ctx.reply.ok();
+    let answer = import::feed(ctx.core, ctx.client, args.get(2).copied().unwrap_or_default())?;
+    ctx.reply.simple(answer);
     Ok(Outcome::Done)
 }
 

@@ -18,7 +18,8 @@
 //!
 //! Not known here: sockets (`job.rs` has them), and who serves in the end (`handover`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc::Sender};
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,9 @@ const WALK_BYTES_MAX: usize = 1 << 20;
 /// So many mean that the target takes nothing.
 const LOST_BYTES: usize = 64 << 20;
 
+/// A value of more bytes is worth remembering that it was sent.
+const LARGE_BYTES: usize = 16 << 10;
+
 /// Steps of the walk between two looks at the watch.
 const STEPS: usize = 32;
 /// What the walk takes of a turn in which nobody waits for a reply.
@@ -51,6 +55,9 @@ const WALK_IDLE: Duration = Duration::from_micros(100);
 pub enum Piece {
     /// Keys with their values.
     Keys(Vec<Entry>, usize),
+    /// Small keys that commands have read. They come as often as clients like, and so count as
+    /// changes: as keys they could keep the walk at rest for ever.
+    Read(Vec<Entry>, usize),
     /// Effects of the log, as requests.
     Effects(usize, Vec<u8>),
     /// Every key of the cut has been sent.
@@ -71,6 +78,8 @@ struct Export {
     flow: Arc<Flow>,
     /// What commands of this turn read before it was sent.
     read: Vec<Entry>,
+    /// Large keys that went ahead of the walk in that way, by database: once is enough.
+    gone_ahead: BTreeSet<(usize, Vec<u8>)>,
     /// Offset up to which effects have been looked at.
     seen: u64,
     is_closed: bool,
@@ -132,8 +141,9 @@ impl Exports {
         self.running.values().any(lacks)
     }
 
-    pub(super) fn waits_for_rate(&self) -> bool {
-        self.running.values().any(|export| export.cut.is_some() && export.allowance.is_spent())
+    pub(super) fn waits_for_time(&self) -> bool {
+        let waits = |export: &Export| export.allowance.is_spent() || self.pace.has_clients();
+        self.running.values().any(|export| export.cut.is_some() && waits(export))
     }
 
     /// How many cuts are being read here.
@@ -211,9 +221,12 @@ pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[
         for job in wants {
             let Some(one) = super::keys::pack(core, db, key) else { continue };
             let expires_at_ms = (one.ttl_ms > 0).then(|| core.now_ms as u64 + one.ttl_ms);
-            let (db, usage) = (db as u32, None);
-            let entry = Entry { db, key: one.key, value: one.value, expires_at_ms, usage };
-            if let Some(export) = core.migrations.exports.running.get_mut(&job) {
+            let (db_of_entry, usage) = (db as u32, None);
+            let entry =
+                Entry { db: db_of_entry, key: one.key, value: one.value, expires_at_ms, usage };
+            if let Some(export) = core.migrations.exports.running.get_mut(&job)
+                && (!is_large(&entry) || export.gone_ahead.insert((db, key.to_vec())))
+            {
                 export.read.push(entry);
             }
         }
@@ -241,12 +254,15 @@ pub(super) fn begin(
     let cut = core.store.begin_cut(CutFilter::Slots(slots.clone()));
     let seen = core.log.end();
     flow.taken(0, 0, core.now_ms);
+    // Until the target has said otherwise.
+    flow.is_gentle.store(true, Relaxed);
     let export = Export {
         slots,
         cut: Some(cut),
         feed,
         flow,
         read: Vec::new(),
+        gone_ahead: BTreeSet::new(),
         seen,
         is_closed: false,
         allowance: Allowance::default(),
@@ -303,7 +319,7 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
 /// True when the walk of some cut can go on at once.
 pub(super) fn wants_turn(core: &Core) -> bool {
     let exports = core.migrations.exports.running.values();
-    !core.migrations.exports.pace.is_scarce()
+    !core.migrations.exports.pace.has_clients()
         && exports.filter(|export| export.cut.is_some()).any(may_walk)
 }
 
@@ -318,7 +334,9 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
         return;
     }
     let mut pace = std::mem::take(&mut core.migrations.exports.pace);
-    let until = Instant::now() + pace.slice(core, turn_took, WALK_IDLE);
+    let mut running = core.migrations.exports.running.values();
+    pace.spares_another = running.any(|export| export.flow.is_gentle.load(Relaxed));
+    let until = Instant::now() + pace.gentle_slice(core, turn_took, WALK_IDLE);
     core.migrations.exports.pace = pace;
     let rate = rate::configured(core);
     for export in core.migrations.exports.running.values_mut() {
@@ -341,6 +359,10 @@ fn entry_of(entry: CutEntry<'_>) -> Entry {
     }
 }
 
+fn is_large(entry: &Entry) -> bool {
+    entry.value.heap_bytes() > LARGE_BYTES
+}
+
 fn weight(entries: &[Entry]) -> usize {
     entries.iter().map(|one| one.key.len() + one.value.heap_bytes() + ENTRY_BYTES).sum()
 }
@@ -348,7 +370,12 @@ fn weight(entries: &[Entry]) -> usize {
 /// Sends what was changed since the last look: old values first, then the effects.
 fn follow(core: &mut Core, job: u64) {
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return };
-    let mut entries = std::mem::take(&mut export.read);
+    let (mut entries, small): (Vec<_>, Vec<_>) = export.read.drain(..).partition(is_large);
+    if !small.is_empty() {
+        let bytes = weight(&small);
+        export.flow.add(0, bytes);
+        let _ = export.feed.send(Piece::Read(small, bytes));
+    }
     let mut is_whole = true;
     if let Some(cut) = export.cut {
         is_whole = core.store.take_changed(cut, &mut |entry| entries.push(entry_of(entry)));
@@ -383,7 +410,7 @@ fn follow(core: &mut Core, job: u64) {
     }
     if !is_whole {
         spoil(core, job, "all keys were flushed or exchanged");
-    } else if export.flow.changes() > LOST_BYTES {
+    } else if export.flow.own_changes() > LOST_BYTES {
         spoil(core, job, "the target does not take what is written");
     }
 }

@@ -1,7 +1,13 @@
 //! How much of the stream is on its way, and who waits for that.
 //!
 //! The core adds, the job's thread takes off what the target has taken. Writers of the moving slots
-//! wait while too many changes are on their way. Not known here: what is sent.
+//! wait while too many changes are on their way.
+//!
+//! Changes cannot pass a large value, which may take seconds. Writers that waited for room would
+//! stand still all that time; so they *borrow*: half of each piece of the value that the target
+//! takes, to be paid back by half of the changes that it takes afterwards. They are slowed down to
+//! the pace of the stream, and further once much has gathered.
+//! Not known here: what is sent.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 
@@ -11,9 +17,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 /// are closed, or that moment would never come.
 const WRITE_BYTES_MAX: usize = 4 << 20;
 const LAST_BYTES_MAX: usize = 32 << 10;
-/// Above so many bytes on their way, whoever would write a key that was not sent yet waits: its old
-/// value would join them, however large it is.
+/// Above so many bytes of keys that wait for their turn, whoever would write a key that was not
+/// sent yet waits: its old value would join them, however large it is.
 const OLD_BYTES_MAX: usize = 256 << 20;
+/// Beyond so many borrowed bytes writers get a 64th of the stream: enough that none stands still.
+const BORROWED_BYTES_MANY: usize = 64 << 20;
 const HALF_WITHIN_MS: i64 = 400;
 /// Writers wait so long for a target that takes nothing; then as much again may join what is on its
 /// way, and so on.
@@ -27,10 +35,16 @@ pub struct Flow {
     bytes: AtomicUsize,
     /// Those of them that are changes.
     changes: AtomicUsize,
+    /// So many more bytes of changes may be on their way.
+    borrowed: AtomicUsize,
+    /// Bytes of the keys that are being sent just now.
+    streaming: AtomicUsize,
     taken_ms: AtomicI64,
     /// Since when only changes are left, 0 before; and how many bytes of them there were.
     last_since_ms: AtomicI64,
     last_from: AtomicUsize,
+    /// The target's last answer asked for a gentle pace.
+    pub(super) is_gentle: AtomicBool,
     /// The core waits for room.
     is_missed: AtomicBool,
 }
@@ -39,6 +53,27 @@ impl Flow {
     pub(super) fn add(&self, bytes: usize, changes: usize) {
         self.bytes.fetch_add(bytes + changes, Relaxed);
         self.changes.fetch_add(changes, Relaxed);
+    }
+
+    /// The job's thread begins with keys of so many bytes.
+    pub(super) fn streams(&self, bytes: usize) {
+        self.streaming.store(bytes, Relaxed);
+    }
+
+    /// The target has taken a request of that length, with so many bytes of changes in it.
+    pub(super) fn lend(&self, length: usize, changes: usize) {
+        let before = self.borrowed.load(Relaxed);
+        let now = match (changes, before) {
+            (0, ..BORROWED_BYTES_MANY) => before + length / 2,
+            (0, _) => before + length / 64,
+            _ => before.saturating_sub(changes / 2),
+        };
+        self.borrowed.store(now.min(self.changes()), Relaxed);
+    }
+
+    /// Bytes of changes on their way, but for those that are borrowed.
+    pub(super) fn own_changes(&self) -> usize {
+        self.changes().saturating_sub(self.borrowed.load(Relaxed))
     }
 
     /// The target has taken so many bytes of keys and of changes. True when the core must hear of
@@ -55,14 +90,13 @@ impl Flow {
         self.bytes.load(Relaxed)
     }
 
-    /// Those of them that are changes.
-    pub(super) fn changes(&self) -> usize {
+    fn changes(&self) -> usize {
         self.changes.load(Relaxed)
     }
 
     /// Every key has been sent: only changes are left.
     pub(super) fn only_changes(&self, now_ms: i64) {
-        self.last_from.store(self.changes.load(Relaxed).min(WRITE_BYTES_MAX), Relaxed);
+        self.last_from.store(self.own_changes().min(WRITE_BYTES_MAX), Relaxed);
         self.last_since_ms.store(now_ms, Relaxed);
     }
 
@@ -84,12 +118,17 @@ impl Flow {
     pub(super) fn holds_writers(&self, now_ms: i64) -> bool {
         let silent_ms = (now_ms - self.taken_ms.load(Relaxed)).max(0);
         let bytes_max = self.changes_max(now_ms) * (1 + silent_ms / WAIT_MS) as usize;
-        silent_ms < PATIENCE_MS && !self.has_room(|| self.changes.load(Relaxed), bytes_max)
+        silent_ms < PATIENCE_MS && !self.has_room(|| self.own_changes(), bytes_max)
+    }
+
+    /// The target asks for gentleness, and no writer is about to wait for the stream.
+    pub(super) fn may_dawdle(&self) -> bool {
+        self.is_gentle.load(Relaxed) && self.changes() < WRITE_BYTES_MAX / 8
     }
 
     pub(super) fn is_full(&self, now_ms: i64) -> bool {
-        now_ms - self.taken_ms.load(Relaxed) < PATIENCE_MS
-            && !self.has_room(|| self.bytes(), OLD_BYTES_MAX)
+        let queued = || self.key_bytes().saturating_sub(self.streaming.load(Relaxed));
+        now_ms - self.taken_ms.load(Relaxed) < PATIENCE_MS && !self.has_room(queued, OLD_BYTES_MAX)
     }
 
     fn changes_max(&self, now_ms: i64) -> usize {
@@ -121,6 +160,29 @@ mod tests {
         flow.add(0, WRITE_BYTES_MAX);
         assert!(flow.holds_writers(1019), "and they do not run away from it");
         assert!(!flow.holds_writers(1020));
+    }
+
+    /// The story: all writers of the moving slots stood still until a large value had been sent.
+    #[test]
+    fn writers_go_on_at_half_the_pace_of_a_large_value_and_the_debt_is_paid_behind_it() {
+        const PIECE: usize = 32 << 10;
+        let flow = Flow::default();
+        flow.add(1 << 30, WRITE_BYTES_MAX);
+        flow.streams(1 << 30);
+        let step = |changes| {
+            flow.lend(PIECE, changes);
+            flow.taken(0, changes, 1000);
+            assert!(!flow.holds_writers(1000) && !flow.is_full(1000));
+            flow.add(0, PIECE / 2);
+            assert!(flow.holds_writers(1000));
+        };
+        (0..1000).for_each(|_| step(0));
+        assert_eq!(flow.changes(), WRITE_BYTES_MAX + 500 * PIECE);
+        (0..1000).for_each(|_| step(PIECE));
+        assert_eq!(flow.changes(), WRITE_BYTES_MAX);
+        flow.add(0, 1 << 30);
+        (0..(4 << 30) / PIECE).for_each(|_| flow.lend(PIECE, 0));
+        assert!(flow.borrowed.load(Relaxed) <= 128 << 20, "behind a value of 4 GB");
     }
 
     #[test]

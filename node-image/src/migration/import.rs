@@ -29,22 +29,27 @@ use holdfast_cluster::handover::{Arrival, Verdict};
 use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::id::NodeId;
-use holdfast_wire::resp::request::{Limits, Parser, Step};
+use holdfast_wire::resp::request::Parser;
 use holdfast_wire::slot::SlotSet;
 
 use super::jobs::{Job, JobState};
-use super::line::{Place, RESUME_FOR};
+use super::line::{GENTLY, Place, RESUME_FOR};
 use super::{held_at, lost};
 use crate::bus::{Asker, ToBus};
-use crate::clients::ClientId;
+use crate::clients::{ClientId, ClientKind};
 use crate::commands::{AnswerToken, CommandError};
 use crate::core::Core;
+use crate::execute::Stream;
+use crate::pace::has_few_processors;
 
 /// A source that says nothing for so long is gone; it speaks at least once a second.
 const SILENCE_MS: i64 = 10_000;
 
 /// How long one whose link broke is waited for: it may notice that a second later.
 const RESUME_MS: i64 = RESUME_FOR.as_millis() as i64 + 1000;
+
+/// For so long after an answer this node has clients.
+const CLIENTS_COUNT_MS: i64 = 100;
 
 const NO_IMPORT: CommandError =
     CommandError::new("ERR no slots are on their way on this connection");
@@ -76,6 +81,8 @@ struct Import {
     place: Option<Place>,
     /// Until when it waits for another connection.
     waits_until_ms: Option<i64>,
+    /// When this node last answered anybody but sources and replicas.
+    served_ms: i64,
 }
 
 /// All slots on their way in.
@@ -161,6 +168,7 @@ pub(crate) fn begin(
         is_cut_off: false,
         place: name.map(|_| Place::default()),
         waits_until_ms: None,
+        served_ms: core.now_ms,
     };
     core.migrations.imports.0.push(import);
     super::hide(core);
@@ -168,13 +176,18 @@ pub(crate) fn begin(
     Ok(token)
 }
 
-/// FEED: runs what came.
-pub(crate) fn feed(core: &mut Core, client: ClientId, stream: &[u8]) -> Result<(), CommandError> {
+/// FEED: runs what came, and gives the answer.
+pub(crate) fn feed(
+    core: &mut Core,
+    client: ClientId,
+    stream: &[u8],
+) -> Result<&'static str, CommandError> {
     let import = core.migrations.imports.of(client);
     let Some(import) = import.filter(|import| import.arrival == Arrival::Flowing) else {
         return Err(NO_IMPORT);
     };
     import.job.received(stream.len());
+    let has_clients = core.now_ms - import.served_ms < CLIENTS_COUNT_MS;
     let slots = import.slots.clone();
     core.store.set_expiry_rule(ExpiryRule::Ignore);
     let result = run_all(core, client, &slots, stream);
@@ -182,7 +195,7 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, stream: &[u8]) -> Result<(
     if let Some(import) = core.migrations.imports.of(client) {
         import.place = import.place.filter(|_| result.is_ok()).map(|place| place.behind(stream));
     }
-    result
+    result.map(|()| if has_clients && has_few_processors() { GENTLY } else { "OK" })
 }
 
 /// RESUME: tells where the stream stands. Nothing more is taken from the former connection.
@@ -211,17 +224,11 @@ fn run_all(
     slots: &SlotSet,
     stream: &[u8],
 ) -> Result<(), CommandError> {
-    let limits = Limits::authenticated(usize::MAX);
-    let (mut parser, mut at) = (Parser::new(), 0);
-    while at < stream.len() {
-        let end = match parser.next(stream, at, &limits) {
-            Ok(Step::Request { end }) => end,
-            _ => return Err(CommandError::new("ERR the stream of a migration makes no sense")),
-        };
-        let arg = |range: &std::ops::Range<usize>| stream.get(range.clone()).unwrap_or_default();
-        let args: Vec<&[u8]> = parser.args().iter().map(arg).collect();
-        core.apply_imported(client, slots, &args)?;
-        at = end;
+    let mut at = 0;
+    Stream { client, input: stream, parser: &mut Parser::new(), at: &mut at }
+        .run(core, |core, args, _| core.apply_imported(client, slots, args))?;
+    if at < stream.len() {
+        return Err(CommandError::new("ERR the stream of a migration makes no sense"));
     }
     Ok(())
 }
@@ -247,9 +254,12 @@ pub(crate) fn take(
 
 /// The end of a turn: claims whose data is as safe as this node's writes are.
 pub(super) fn on_turn(core: &mut Core) {
+    if core.migrations.imports.0.is_empty() {
+        return;
+    }
+    note_clients(core);
     let released = core.log.released();
-    let is_safe = !crate::aof::owes_base(core);
-    if core.migrations.imports.0.is_empty() || !is_safe || held_at(&core.shared) == 3 {
+    if crate::aof::owes_base(core) || held_at(&core.shared) == 3 {
         return;
     }
     for import in &mut core.migrations.imports.0 {
@@ -266,6 +276,17 @@ pub(super) fn on_turn(core: &mut Core) {
             command: ClusterCommand::ClaimSlots { slots, from, epoch_max },
             facts: CommandFacts::default(),
         });
+    }
+}
+
+fn note_clients(core: &mut Core) {
+    let imports = &mut core.migrations.imports.0;
+    let is_client = |id: &ClientId| {
+        imports.iter().all(|import| import.client != *id)
+            && core.clients.get(*id).is_some_and(|client| client.kind != ClientKind::Replica)
+    };
+    if core.to_flush.iter().any(is_client) {
+        imports.iter_mut().for_each(|import| import.served_ms = core.now_ms);
     }
 }
 

@@ -290,6 +290,11 @@ impl Jobs {
         self.jobs.iter().any(|job| job.is_running())
     }
 
+    /// The nodes from which slots are on their way here.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = NodeId> {
+        self.jobs.iter().filter(|job| job.is_import && job.is_running()).map(|job| job.source)
+    }
+
     /// Jobs that run here.
     fn exports(&self) -> impl Iterator<Item = &Arc<Job>> {
         self.jobs.iter().filter(|job| !job.is_import && job.is_running())

@@ -26,6 +26,13 @@ use crate::clock::unix_ms;
 const FEED_BYTES: usize = 32 * 1024;
 const AHEAD: usize = 4;
 
+/// The answer to a FEED, instead of OK, of a target whose clients would feel the full speed
+/// (`pace.rs`).
+pub(super) const GENTLY: &str = "GENTLY";
+
+/// So many keys are on their way to such a target at once.
+const GENTLE_KEYS: u64 = 64;
+
 /// How long an answer is waited for; the target may have a long command of its own to run.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -113,6 +120,20 @@ impl<'a> Line<'a> {
         if self.buffer.len() >= FEED_BYTES { self.flush() } else { Ok(()) }
     }
 
+    /// Before another key. A target runs all FEEDs that have come before it answers its clients,
+    /// and new keys cost it most; one that asks for gentleness gets few at a time.
+    pub(super) fn spare_target(&mut self) -> Result<(), PeerError> {
+        if self.hurries || !self.flow.may_dawdle() {
+            return Ok(());
+        }
+        let sent: u64 = self.unanswered.iter().map(|sent| sent.weight.keys).sum();
+        if sent + self.weight.keys >= GENTLE_KEYS {
+            self.flush()?;
+            self.hear_all()?;
+        }
+        Ok(())
+    }
+
     pub(super) fn select(&mut self, db: usize) -> Result<(), PeerError> {
         if std::mem::replace(&mut self.db, db) == db {
             return Ok(());
@@ -127,12 +148,14 @@ impl<'a> Line<'a> {
         while self.buffer.len() + bytes.len() - at > FEED_BYTES {
             let Ok(request::Step::Request { end }) = parser.next(bytes, at, &limits) else { break };
             self.buffer.extend_from_slice(bytes.get(at..end).unwrap_or_default());
+            self.weight.changes += end - at;
             at = end;
             if self.buffer.len() >= FEED_BYTES {
                 self.flush()?;
             }
         }
         self.buffer.extend_from_slice(bytes.get(at..).unwrap_or_default());
+        self.weight.changes += bytes.len() - at;
         Ok(())
     }
 
@@ -219,6 +242,7 @@ impl<'a> Line<'a> {
             self.unanswered.pop_front();
             return Err(PeerError::Refused(String::from_utf8_lossy(text).into_owned()));
         }
+        self.flow.is_gentle.store(answer.as_bytes() == Some(GENTLY.as_bytes()), Relaxed);
         self.taken();
         Ok(())
     }
@@ -233,6 +257,7 @@ impl<'a> Line<'a> {
         self.job.bytes_moved.fetch_add((bytes + changes) as u64, Relaxed);
         self.job.updated_ms.store(now_ms, Relaxed);
         self.job.acked_ms.store(now_ms, Relaxed);
+        self.flow.lend(sent.bytes.len(), changes);
         if self.flow.taken(bytes, changes, now_ms as i64) {
             self.road.order(KeyOrder::Look);
         }

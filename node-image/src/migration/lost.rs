@@ -1,7 +1,7 @@
-//! Keys of slots that this node lost: deleted in slices, each with its effect.
+//! Keys of slots that this node lost: deleted in slices, with their effects.
 //!
 //! ```text
-//!   slots lost ──> waiting set ── a slice a turn, key by key: DEL ──> replicas, file
+//!   slots lost ──> waiting set ── a slice a turn, a DEL for some keys ──> replicas, file
 //!                      └── a slot that comes back: the rest of it at once, before it is served
 //! ```
 //!
@@ -18,7 +18,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate::{self, Allowance, ENTRY_BYTES};
 use crate::core::Core;
-use crate::pace::Pace;
+use crate::pace::{Pace, has_few_processors};
 
 /// Time for deleting in a turn in which nobody waits for a reply.
 const IDLE_BUDGET: Duration = Duration::from_micros(500);
@@ -51,8 +51,11 @@ impl Lost {
         &self.slots
     }
 
-    pub(super) fn waits_for_rate(&self) -> bool {
-        !self.is_empty() && self.allowance.is_spent()
+    pub(super) fn waits_for_time(&self) -> bool {
+        // Even without clients: it begins at the moment when they turn to the new owner, which may
+        // share these processors.
+        let rests = has_few_processors() && !self.is_awaited;
+        !self.is_empty() && (rests || self.allowance.is_spent() || self.pace.has_clients())
     }
 
     /// Somebody waits for the end of it.
@@ -88,10 +91,15 @@ pub(super) fn any_of(core: &Core, slots: &SlotSet) -> bool {
 
 /// How many keys must go until these slots have none: theirs, and those whose turn comes first.
 pub(super) fn keys_until_gone(core: &Core, slots: &SlotSet) -> u64 {
-    let keys = |slot| core.store.slot_len(slot) as u64;
-    let last = slots.iter().filter(|slot| keys(*slot) > 0).last();
-    let all = core.migrations.lost.slots.union(slots);
-    all.iter().take_while(|slot| Some(*slot) <= last).map(keys).sum()
+    let (mut so_far, mut until_gone) = (0, 0);
+    for slot in core.migrations.lost.slots.union(slots).iter() {
+        let keys = core.store.slot_len(slot) as u64;
+        so_far += keys;
+        if keys > 0 && slots.contains(slot) {
+            until_gone = so_far;
+        }
+    }
+    until_gone
 }
 
 /// True when keys are to be deleted now. While writes are paused the log stands still: a successor
@@ -102,8 +110,7 @@ pub(super) fn may_go_on(core: &Core) -> bool {
 
 /// True when a turn is to be made for it.
 pub(super) fn wants_turn(core: &Core) -> bool {
-    let lost = &core.migrations.lost;
-    may_go_on(core) && !lost.pace.is_scarce() && !lost.waits_for_rate()
+    may_go_on(core) && !core.migrations.lost.waits_for_time()
 }
 
 /// This node follows another from now on, which says what is to be deleted.
@@ -134,7 +141,7 @@ pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
 /// The slice of a turn that has taken so long.
 pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
     let mut pace = std::mem::take(&mut core.migrations.lost.pace);
-    let slice = pace.slice(core, turn_took, IDLE_BUDGET);
+    let slice = pace.gentle_slice(core, turn_took, IDLE_BUDGET);
     core.migrations.lost.pace = pace;
     let rate = if core.migrations.lost.is_awaited { 0 } else { rate::configured(core) };
     core.migrations.lost.allowance.refill(rate, core.now_ms);
@@ -173,10 +180,14 @@ pub(crate) fn finish(core: &mut Core) {
 /// Deletes some keys of a slot; tells their bytes for the rate, 0 when it has no more.
 fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
     let keys = core.store.keys_in_slot(slot, count);
+    let mut words: Vec<&[u8]> = vec![b"DEL"];
     for key in &keys {
         core.store.remove(0, key, core.now_ms);
-        core.record_own_effect(0, key, &[b"DEL", &key[..]]);
         core.touched(0, key);
+        words.push(key);
+    }
+    if let Some(first) = keys.first() {
+        core.record_own_effect(0, first, &words);
         core.end_unit();
     }
     let lost = &mut core.migrations.lost;

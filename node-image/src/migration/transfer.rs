@@ -30,6 +30,7 @@ use super::line::{Line, PATIENCE};
 use super::peer::{Peer, PeerError};
 use super::{KeyOrder, held_at, pieces};
 use crate::clock::unix_ms;
+use crate::disk::encoder::Entry;
 
 /// While keys are still to come nobody waits for changes, and they gather for so long: each FEED
 /// wakes the target and its replicas.
@@ -181,23 +182,21 @@ impl<'a> Transfer<'a> {
         let line = &mut self.line;
         match piece {
             Piece::Keys(entries, bytes) => {
+                line.flow.streams(bytes);
                 for entry in &entries {
-                    line.select(entry.db as usize)?;
-                    let mut result = Ok(());
-                    pieces::build(entry, &self.limits, &mut |words| {
-                        if result.is_ok() {
-                            result = line.request(words);
-                        }
-                    });
-                    result?;
+                    line.spare_target()?;
+                    build(line, entry, &self.limits)?;
+                    line.weight.keys += 1;
                 }
                 line.weight.bytes += bytes;
-                line.weight.keys += entries.len() as u64;
+            }
+            Piece::Read(entries, bytes) => {
+                entries.iter().try_for_each(|entry| build(line, entry, &self.limits))?;
+                line.weight.changes += bytes;
             }
             Piece::Effects(db, bytes) => {
                 line.select(db)?;
                 line.effects(&bytes)?;
-                line.weight.changes += bytes.len();
             }
             Piece::Walked => {
                 self.is_walked = true;
@@ -327,6 +326,17 @@ impl<'a> Transfer<'a> {
             line.hear_all()
         })
     }
+}
+
+/// Adds the requests that build a key.
+fn build(line: &mut Line<'_>, entry: &Entry, limits: &Limits) -> Result<(), PeerError> {
+    let mut result = line.select(entry.db as usize);
+    pieces::build(entry, limits, &mut |words| {
+        if result.is_ok() {
+            result = line.request(words);
+        }
+    });
+    result
 }
 
 /// Prepares the target. It may have to delete first what it still has of these slots.

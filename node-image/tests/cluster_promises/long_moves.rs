@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_wire::slot::key_slot;
+
 use crate::migration::{PLAIN, check, job_state, wait_job, writer};
 use crate::nodes::{Cluster, until};
 
@@ -128,4 +130,24 @@ fn slots_that_come_back_do_not_wait_for_the_rate() {
     order(&cluster, 2, 0);
     wait_job(&cluster, 2);
     assert_eq!(keys_at(&cluster, 0), KEYS);
+}
+
+/// The story: each command that read a value which the walk had not reached sent all of it again.
+#[test]
+fn a_value_that_is_read_again_and_again_goes_ahead_once() {
+    let cluster = filled("1");
+    let mut source = cluster.nodes[0].open();
+    assert_eq!(source.text("SETRANGE a0 999999 x"), "1000000");
+    // The walk goes by slots, and at this rate does not get past the first that has keys.
+    assert!((3301..4000).contains(&key_slot(b"a0").0));
+    order(&cluster, 0, 2);
+    until("the walk has begun", || (job_state(&cluster, 0).1 > 0).then_some(()));
+    for _ in 0..50 {
+        assert_eq!(source.text("BITOP AND {a0}:copy a0"), "1000000");
+    }
+    assert_eq!(source.text("CONFIG SET holdfast-migration-rate 0"), "OK");
+    wait_job(&cluster, 0);
+    let moved = cluster.nodes[0].state().migrations[0].bytes_moved;
+    assert!(moved < 10_000_000, "{moved} bytes");
+    assert_eq!(cluster.nodes[2].ask("GETRANGE {a0}:copy -1 -1"), "x");
 }
