@@ -174,7 +174,10 @@ impl Node {
             return;
         }
         self.counters.failures_seen += 1;
-        self.log(LogLevel::Notice, format!("Marking node {id} as failing (quorum reached)."));
+        self.log(
+            LogLevel::Notice,
+            format!("Marking node {} as failing (quorum reached).", self.called(id)),
+        );
         self.mark_failed(id);
         self.broadcast_fail(id);
     }
@@ -211,7 +214,14 @@ impl Node {
         };
         if self.peers.get(&id).is_some_and(|peer| !peer.failed() && !is_outdated(peer)) {
             let sender = header.sender;
-            self.log(LogLevel::Notice, format!("FAIL message received from {sender} about {id}."));
+            self.log(
+                LogLevel::Notice,
+                format!(
+                    "FAIL message received from {} about {}.",
+                    self.called(sender),
+                    self.called(id)
+                ),
+            );
             self.mark_failed(id);
         }
     }
@@ -240,7 +250,10 @@ impl Node {
                 peer.pulse.was_late();
             }
         }
-        self.log(LogLevel::Notice, format!("Clear FAIL state for node {id}: it is reachable."));
+        self.log(
+            LogLevel::Notice,
+            format!("Clear FAIL state for node {}: it is reachable.", self.called(id)),
+        );
         self.changed();
     }
 
@@ -269,7 +282,10 @@ impl Node {
             return;
         }
         if !peer.failed() {
-            self.log(LogLevel::Notice, format!("Node {id} was reported dead: marking it FAIL."));
+            self.log(
+                LogLevel::Notice,
+                format!("Node {} was reported dead: marking it FAIL.", self.called(id)),
+            );
             self.mark_failed(id);
             self.lease_is_over(id);
             // A link to a dead life must not keep us from seeing the next one.

@@ -386,6 +386,14 @@ impl Node {
         self.out.log.push(LogLine { level, text });
     }
 
+    /// A peer as the log names it: with its human name, where it has announced one.
+    pub(crate) fn called(&self, id: NodeId) -> String {
+        match self.peers.get(&id).filter(|peer| !peer.human_name.is_empty()) {
+            Some(peer) => format!("{id} ({})", peer.human_name.escape_debug()),
+            None => id.to_string(),
+        }
+    }
+
     /// True when this node is a primary.
     pub fn is_primary(&self) -> bool {
         self.primary.is_none()

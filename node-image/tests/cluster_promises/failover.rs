@@ -152,3 +152,11 @@ fn a_primary_that_dies_before_its_file_holds_the_data_does_not_bring_older_data_
     let mut client = ClusterClient::new(&cluster.ports());
     assert_eq!(missing(&mut client, 100), Vec::<usize>::new());
 }
+
+#[test]
+fn the_log_calls_a_failed_node_by_its_human_name() {
+    let mut cluster = Cluster::create(3, 0, &["--cluster-announce-human-nodename", "ada"]);
+    let called = format!("{} (ada)", cluster.nodes[2].id());
+    cluster.nodes[2].kill();
+    until("it is called so", || cluster.nodes[0].log().contains(&called).then_some(()));
+}
