@@ -27,7 +27,7 @@ pub use file::{FileError, load, load_at_start, save};
 pub use log::{AclLog, Entry};
 pub use rule::RuleError;
 pub use selector::{Denied, Selector};
-pub use user::{User, hex};
+pub use user::{User, hash, hex};
 
 use crate::clients::ClientId;
 use crate::commands::{Command, CommandError};

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwapOption;
+use holdfast_wire::state::CertificateState;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -165,6 +166,8 @@ pub struct Contexts {
     pub bus: Arc<ServerConfig>,
     /// For those that this node opens: to its primary, on the bus, for migrations.
     pub client: Arc<ClientConfig>,
+    /// What clients are shown.
+    pub shown: Option<CertificateState>,
     settings: Settings,
     stamps: Vec<Option<(SystemTime, u64)>>,
 }
@@ -174,6 +177,8 @@ pub struct Contexts {
 pub struct Tls {
     contexts: ArcSwapOption<Contexts>,
     revision: AtomicU64,
+    /// Why the files as they are now are not in force.
+    fault: ArcSwapOption<String>,
 }
 
 /// True when something of this node speaks TLS.
@@ -198,6 +203,11 @@ impl Tls {
     /// The contexts in force; none while nothing speaks TLS.
     pub fn contexts(&self) -> Option<Arc<Contexts>> {
         self.contexts.load_full()
+    }
+
+    /// Why the files as they are now are not in force; empty when they are.
+    pub fn fault(&self) -> String {
+        self.fault.load().as_deref().cloned().unwrap_or_default()
     }
 
     /// How often contexts were put in force: 1 after the start, more after each reload.
@@ -237,23 +247,21 @@ pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
     shared.tls.apply(&shared.config.load())?;
     let watched = Arc::clone(shared);
     let watch = move || {
-        let mut told = String::new();
         loop {
             std::thread::sleep(LOOK_PERIOD);
-            match watched.tls.refresh() {
-                Ok(false) => {}
+            let refreshed = watched.tls.refresh().map_err(|error| error.to_string());
+            match &refreshed {
                 Ok(true) => {
-                    told.clear();
                     let revision = watched.tls.revision();
                     tracing::info!("The certificates were read anew, revision {revision}.");
                 }
                 // The same trouble is told once, not every second.
-                Err(error) if error.to_string() != told => {
-                    told = error.to_string();
-                    tracing::warn!("{told}. The last good certificates stay in force.");
+                Err(fault) if *fault != watched.tls.fault() => {
+                    tracing::warn!("{fault}. The last good certificates stay in force.");
                 }
-                Err(_) => {}
+                _ => {}
             }
+            watched.tls.fault.store(refreshed.err().map(Arc::new));
         }
     };
     let thread = std::thread::Builder::new().name("certificates".into()).spawn(watch);
@@ -269,15 +277,24 @@ impl Contexts {
         let stamps = settings.stamps();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let roots = Arc::new(authorities(&settings)?);
-        let server = Arc::new(server_config(&settings, settings.proof, &provider, &roots)?);
+        let chain = certificates("tls-cert-file", &settings.certificate)?;
+        let serving = |proof| server_config(&settings, chain.clone(), proof, &provider, &roots);
+        let server = Arc::new(serving(settings.proof)?);
         let bus = if settings.peers && settings.proof != ClientProof::Needed {
-            Arc::new(server_config(&settings, ClientProof::Needed, &provider, &roots)?)
+            Arc::new(serving(ClientProof::Needed)?)
         } else {
             Arc::clone(&server)
         };
         let client = client_config(&settings, &provider, roots)?;
-        Ok(Contexts { server, bus, client: Arc::new(client), settings, stamps })
+        let shown = chain.first().and_then(describe);
+        Ok(Contexts { server, bus, client: Arc::new(client), shown, settings, stamps })
     }
+}
+
+fn describe(certificate: &CertificateDer<'_>) -> Option<CertificateState> {
+    let (_, read) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let not_after_ms = read.validity().not_after.timestamp().saturating_mul(1000);
+    Some(CertificateState { serial: format!("{:x}", read.tbs_certificate.serial), not_after_ms })
 }
 
 fn versions(settings: &Settings) -> Vec<&'static SupportedProtocolVersion> {
@@ -293,11 +310,11 @@ fn unfit(what: &'static str) -> impl FnOnce(rustls::Error) -> TlsError {
 
 fn server_config(
     settings: &Settings,
+    chain: Vec<CertificateDer<'static>>,
     proof: ClientProof,
     provider: &Arc<CryptoProvider>,
     roots: &Arc<RootCertStore>,
 ) -> Result<ServerConfig, TlsError> {
-    let chain = certificates("tls-cert-file", &settings.certificate)?;
     let key = private_key("tls-key-file", &settings.key)?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&versions(settings))

@@ -141,6 +141,11 @@ impl Bus {
         let config_file = shared.config_file.load();
         state.config_revision.clone_from(&config_file.revision);
         state.config_fault.clone_from(&config_file.fault);
+        if !config.text(Name::RequirepassFile).is_empty() {
+            state.password_digest = crate::acl::hash(config.text(Name::Requirepass).as_bytes());
+        }
+        state.certificate = shared.tls.contexts().and_then(|contexts| contexts.shown.clone());
+        state.certificate_fault = shared.tls.fault();
         state.migrations = self.jobs.states();
         state
     }

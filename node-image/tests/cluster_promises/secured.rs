@@ -147,3 +147,21 @@ fn a_node_of_another_authority_gets_no_word_in() {
     }
     std::fs::remove_dir_all(folder).unwrap();
 }
+
+#[test]
+fn a_node_tells_which_certificate_it_shows_and_why_not_that_of_its_files() {
+    let SecuredCluster { cluster, folder } = create(1, 0);
+    let state = || cluster.nodes[0].state();
+    let first = state().certificate.unwrap();
+    std::fs::write(folder.join("key"), "no key at all").unwrap();
+    until("it tells of the key", || {
+        state().certificate_fault.contains("tls-key-file").then_some(())
+    });
+    assert_eq!(state().certificate.as_ref(), Some(&first));
+    certificates(&folder);
+    until("it shows the new one", || {
+        let now = state();
+        (now.certificate_fault.is_empty() && now.certificate? != first).then_some(())
+    });
+    std::fs::remove_dir_all(folder).unwrap();
+}

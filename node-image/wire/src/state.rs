@@ -79,6 +79,13 @@ pub struct NodeState {
     pub config_revision: String,
     /// What of it could not be taken over; empty when all was.
     pub config_fault: String,
+    /// SHA-256 of the newest password of the default user that came from `requirepass-file`, as ACL
+    /// GETUSER shows it; empty without one.
+    pub password_digest: String,
+    /// The certificate that it shows; none without TLS.
+    pub certificate: Option<CertificateState>,
+    /// Why it shows another one than its files have; empty when it does not.
+    pub certificate_fault: String,
     /// Migrations that this node runs or receives.
     pub migrations: Vec<MigrationState>,
     /// Highest fencing token seen.
@@ -95,6 +102,16 @@ pub struct NodeState {
     pub external: Option<String>,
     /// Everybody this node knows, without itself and without nodes in handshake.
     pub peers: Vec<PeerState>,
+}
+
+/// A certificate that is in force.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct CertificateState {
+    /// Serial number, in hexadecimal digits.
+    pub serial: String,
+    /// Milliseconds since 1970 when it expires.
+    pub not_after_ms: i64,
 }
 
 /// How far a start has come.
