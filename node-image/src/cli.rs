@@ -22,7 +22,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use crate::config::{Config, Name, TABLE, file};
 use crate::tls::{Tls, TlsError, is_wanted, server_name};
 
-const USAGE: &str = "Usage: holdfast-node cli [--config FILE] [COMMAND [WORD ...]]";
+const USAGE: &str = "Usage: holdfast-node cli [--json] [--config FILE] [COMMAND [WORD ...]]";
 
 /// Where the operator puts the configuration.
 const CONFIG_FILE: &str = "/etc/holdfast/holdfast.conf";
@@ -86,7 +86,8 @@ pub fn run(args: &[String]) -> Option<ExitCode> {
 
 /// True when no command was answered with an error.
 fn talk(args: &[String]) -> Result<bool, CliError> {
-    let (path, words) = match args {
+    let as_json = args.first().is_some_and(|option| option == "--json");
+    let (path, words) = match args.get(usize::from(as_json)..).unwrap_or_default() {
         [option, path, words @ ..] if option == "--config" => (path.as_str(), words),
         [option, ..] if option.starts_with("--") => return Err(CliError::Usage),
         words => (CONFIG_FILE, words),
@@ -97,15 +98,15 @@ fn talk(args: &[String]) -> Result<bool, CliError> {
     let config = file::from_args(&[path.to_owned()])?;
     let mut nodes = Nodes::new(config)?;
     if words.is_empty() {
-        return prompt(&mut nodes);
+        return prompt(&mut nodes, as_json);
     }
     let words: Vec<Vec<u8>> = words.iter().map(|word| word.clone().into_bytes()).collect();
-    say(&mut nodes, &words)
+    say(&mut nodes, &words, as_json)
 }
 
 /// Reads commands until the end of the input. In a script the first error decides the exit code,
 /// at a terminal it was read.
-fn prompt(nodes: &mut Nodes) -> Result<bool, CliError> {
+fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
     let (is_typed, mut is_fine) = (io::stdin().is_terminal(), true);
     let mut line = Vec::new();
     loop {
@@ -128,7 +129,7 @@ fn prompt(nodes: &mut Nodes) -> Result<bool, CliError> {
         if is(&words, &["quit", "exit"]) {
             return Ok(is_fine || is_typed);
         }
-        match say(nodes, &words) {
+        match say(nodes, &words, as_json) {
             Ok(went_well) => is_fine &= went_well,
             // The next command finds the node again, or another one in its place.
             Err(error) if is_typed => {
@@ -145,25 +146,29 @@ fn is(words: &[Vec<u8>], names: &[&str]) -> bool {
 }
 
 /// Sends one command and prints what comes back.
-fn say(nodes: &mut Nodes, words: &[Vec<u8>]) -> Result<bool, CliError> {
+fn say(nodes: &mut Nodes, words: &[Vec<u8>], as_json: bool) -> Result<bool, CliError> {
     let reply = nodes.ask(words)?;
-    let printed = print(&reply);
+    let printed = print(&reply, as_json);
     // After these the node speaks without being asked, until somebody ends this program.
     if is(words, &["monitor", "subscribe", "psubscribe", "ssubscribe"])
         && !matches!(reply, Value::Error(_))
     {
         let mut is_read = printed.is_ok();
         while is_read {
-            is_read = print(&nodes.listen()?).is_ok();
+            is_read = print(&nodes.listen()?, as_json).is_ok();
         }
     }
     Ok(!matches!(reply, Value::Error(_)))
 }
 
 /// Fails when the other end of a pipe was closed: whoever did that has read enough.
-fn print(reply: &Value) -> io::Result<()> {
+fn print(reply: &Value, as_json: bool) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    let text = if out.is_terminal() { show::for_people(reply) } else { show::raw(reply) };
+    let text = match (as_json, out.is_terminal()) {
+        (true, _) => format!("{}\n", show::json(reply)).into_bytes(),
+        (false, true) => show::for_people(reply),
+        (false, false) => show::raw(reply),
+    };
     out.write_all(&text).and_then(|()| out.flush())
 }
 

@@ -92,9 +92,32 @@ pub(super) fn raw(reply: &Value) -> Vec<u8> {
     text
 }
 
+/// As JSON; an error is an object with the key `error`. Bytes that are no UTF-8 are replaced.
+pub(super) fn json(reply: &Value) -> serde_json::Value {
+    let text =
+        |value: &Value| String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned();
+    match reply {
+        Value::Array(all) | Value::Set(all) | Value::Push(all) => all.iter().map(json).collect(),
+        Value::Map(pairs) => pairs.iter().map(|(key, value)| (text(key), json(value))).collect(),
+        Value::Error(bytes) => serde_json::json!({"error": String::from_utf8_lossy(bytes)}),
+        Value::Integer(number) => (*number).into(),
+        Value::Double(number) => (*number).into(),
+        Value::Boolean(yes) => (*yes).into(),
+        Value::Null => serde_json::Value::Null,
+        other => text(other).into(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn programs_may_have_json() {
+        let all = [bulk("a\""), Value::Integer(1), Value::Null, Value::Error(b"ERR no".to_vec())];
+        let text = json(&Value::Array(all.to_vec())).to_string();
+        assert_eq!(text, r#"["a\"",1,null,{"error":"ERR no"}]"#);
+    }
 
     fn bulk(text: &str) -> Value {
         Value::Bulk(text.into())
