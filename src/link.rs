@@ -10,7 +10,8 @@
 
 mod connection;
 
-pub(crate) use connection::Connection;
+use connection::Connection;
+pub(crate) use connection::exchange;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

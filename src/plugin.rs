@@ -4,6 +4,7 @@
 //! of the object: the operator carries it out, and this program shows how far it is.
 //! Not known here: how an order is carried out.
 
+mod door;
 mod forecast;
 mod logs;
 mod orders;
@@ -13,6 +14,7 @@ mod table;
 mod views;
 
 use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -21,8 +23,9 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::ListParams;
 use kube::config::KubeConfigOptions;
 use kube::{Api, Client, Config, ResourceExt};
+use serde::Deserialize;
 
-use crate::api::{LABEL_CLUSTER, RebalancePolicy, RedisCluster};
+use crate::api::{LABEL_CLUSTER, RebalancePolicy, RedisCluster, RedisClusterSpec};
 use crate::terminal::exit_code;
 
 /// Looks after the RedisClusters of a Kubernetes.
@@ -69,10 +72,13 @@ enum Command {
         #[arg(short, long)]
         verbose: bool,
     },
-    /// What a change would do: slots and bytes that move, pods that come and go.
+    /// What a change would do: slots and bytes that move, pods that come, go and are replaced.
     Plan {
         /// Name of the cluster.
         name: String,
+        /// A manifest with the next spec, as `kubectl apply` would take it.
+        #[arg(short, long, value_name = "FILE")]
+        filename: Option<PathBuf>,
         /// Number of shards; default: as it is.
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=250))]
         shards: Option<u16>,
@@ -163,6 +169,8 @@ enum Command {
         /// Any node of any Redis Cluster, HOST:PORT; its password is read from REDISCLI_AUTH.
         #[arg(long, conflicts_with = "name", value_name = "HOST:PORT")]
         address: Option<String>,
+        #[command(flatten)]
+        door: door::Wish,
     },
 }
 
@@ -288,8 +296,8 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(cli: Cli) -> Result<(), PluginError> {
-    if let Command::Verify { address: Some(address), .. } = &cli.command {
-        let views = views::of_address(address).await?;
+    if let Command::Verify { address: Some(address), door, .. } = &cli.command {
+        let views = views::of_address(address, door).await?;
         return views::tell(&views, cli.place.output == Output::Json);
     }
     let session = Session::open(&cli.place).await?;
@@ -297,9 +305,13 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Status { name, all_namespaces, verbose } => {
             show_status(&session, name, all_namespaces, verbose).await
         }
-        Command::Plan { name, shards, replicas } => {
+        Command::Plan { name, filename, shards, replicas } => {
             let cluster = session.cluster(&name).await?;
-            let forecast = forecast::forecast(&cluster, shards, replicas);
+            let read = filename.map(|path| spec_in(&path, &name)).transpose()?;
+            let mut next = read.unwrap_or_else(|| cluster.spec.clone());
+            next.shards = shards.unwrap_or(next.shards);
+            next.replicas_per_shard = replicas.unwrap_or(next.replicas_per_shard);
+            let forecast = forecast::forecast(&cluster, next);
             session.print(&forecast, || forecast.to_string());
             Ok(())
         }
@@ -311,10 +323,10 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Fence { name, pod } => orders::fence(&session, &name, &pod, true).await,
         Command::Unfence { name, pod } => orders::fence(&session, &name, &pod, false).await,
         Command::Rebalance { name, dry_run: true, .. } => {
-            let mut cluster = session.cluster(&name).await?;
-            let wish = &mut cluster.spec.rebalance;
-            (wish.policy, wish.tolerance_percent) = (RebalancePolicy::Slots, 0);
-            let forecast = forecast::forecast(&cluster, None, None);
+            let cluster = session.cluster(&name).await?;
+            let mut next = cluster.spec.clone();
+            (next.rebalance.policy, next.rebalance.tolerance_percent) = (RebalancePolicy::Slots, 0);
+            let forecast = forecast::forecast(&cluster, next);
             session.print(&forecast, || forecast.to_string());
             Ok(())
         }
@@ -333,6 +345,21 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             views::tell(&views, session.output == Output::Json)
         }
     }
+}
+
+/// The spec of the RedisCluster of that name among the documents of a file.
+fn spec_in(path: &Path, name: &str) -> Result<RedisClusterSpec, PluginError> {
+    let failed =
+        |why: String| PluginError::Order(format!("failed to read {}: {why}", path.display()));
+    let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
+    for document in serde_norway::Deserializer::from_str(&text) {
+        let object = serde_json::Value::deserialize(document).map_err(|e| failed(e.to_string()))?;
+        if object["kind"] == "RedisCluster" && object["metadata"]["name"] == name {
+            let spec = serde_path_to_error::deserialize(&object["spec"]);
+            return spec.map_err(|e| failed(format!("in its spec, {e}")));
+        }
+    }
+    Err(failed(format!("it has no RedisCluster {name}")))
 }
 
 async fn show_status(

@@ -7,9 +7,10 @@
 use std::io;
 
 use redis::{Cmd, RedisResult, Value};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::DEADLINE;
 
@@ -64,7 +65,9 @@ async fn serve(mut stream: TcpStream, mut exchanges: mpsc::UnboundedReceiver<Exc
         if answer.is_closed() {
             continue;
         }
-        let reply = Box::pin(exchange(&mut stream, &request)).await;
+        // Later than whoever asks gives up, so that this is not taken for a broken connection.
+        let reply = Box::pin(timeout(2 * DEADLINE, exchange(&mut stream, &request))).await;
+        let reply = reply.unwrap_or_else(|late| Err(io::Error::from(late).into()));
         let is_broken = reply.is_err();
         if answer.send(reply).is_err() || is_broken {
             return;
@@ -72,12 +75,13 @@ async fn serve(mut stream: TcpStream, mut exchanges: mpsc::UnboundedReceiver<Exc
     }
 }
 
+/// Sends one request and reads its reply, however long that takes.
 #[expect(clippy::default_trait_access, reason = "the decoder's type is of a crate below `redis`")]
-async fn exchange(stream: &mut TcpStream, request: &[u8]) -> RedisResult<Value> {
-    let reply = async {
-        stream.write_all(request).await?;
-        redis::parse_redis_value_async(&mut Default::default(), stream).await
-    };
-    // Later than whoever asks gives up, so that this is not taken for a broken connection.
-    tokio::time::timeout(2 * DEADLINE, reply).await.map_err(io::Error::from)?
+pub(crate) async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    request: &[u8],
+) -> RedisResult<Value> {
+    stream.write_all(request).await?;
+    stream.flush().await?;
+    redis::parse_redis_value_async(&mut Default::default(), stream).await
 }

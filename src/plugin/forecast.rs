@@ -1,16 +1,19 @@
-//! What a change of the counts would do, worked out from the status; pure.
+//! What the next spec would do, worked out from the status; pure.
 //!
 //! Shares of slots are the planner's own. The time is a guess: it depends on what clients do
 //! meanwhile. Not known here: how slots move.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use kube::ResourceExt;
 use serde::Serialize;
 
 use super::table::bytes;
-use crate::api::{RebalancePolicy, RedisCluster, quantity};
+use crate::api::{RebalancePolicy, RedisCluster, RedisClusterSpec, quantity, violated_rules};
 use crate::plan::{are_too_uneven, even_shares};
+use crate::resources::revision;
+use crate::validate::{Defaults, InvalidSpec, ValidatedCluster, sift};
 
 /// What a source gives in a second while clients write, in bytes; see docs/measurements.md.
 const BYTES_A_SECOND: u64 = 20 << 20;
@@ -26,6 +29,7 @@ pub(super) struct Forecast {
     replicas_per_shard: [u8; 2],
     pods_to_add: u32,
     pods_to_remove: u32,
+    pods_to_replace: u32,
     slots_to_move: u32,
     bytes_to_move: u64,
     seconds: u64,
@@ -33,14 +37,11 @@ pub(super) struct Forecast {
     notes: Vec<String>,
 }
 
-/// Works it out; what is not named stays as it is wished for now.
-pub(super) fn forecast(
-    cluster: &RedisCluster,
-    shards: Option<u16>,
-    replicas: Option<u8>,
-) -> Forecast {
-    let spec = &cluster.spec;
-    let then = (shards.unwrap_or(spec.shards), replicas.unwrap_or(spec.replicas_per_shard));
+/// Works out the way from the cluster as it is to that spec.
+pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Forecast {
+    let next = RedisCluster { spec, ..cluster.clone() };
+    let spec = &next.spec;
+    let then = (spec.shards, spec.replicas_per_shard);
     let status = cluster.status.clone().unwrap_or_default();
     let (mut counts, mut sizes) = (vec![0u16; usize::from(then.0)], Vec::new());
     let mut leaving = 0u32;
@@ -68,7 +69,8 @@ pub(super) fn forecast(
         sources += u64::from(surplus > 0);
     }
     let pods = |(shards, replicas): (u16, u8)| u32::from(shards) * (u32::from(replicas) + 1);
-    let now = (spec.shards, spec.replicas_per_shard);
+    let now = (cluster.spec.shards, cluster.spec.replicas_per_shard);
+    let is_replaced = revision_of(cluster) != revision_of(&next);
     let at_once = sources.min(u64::from(spec.rebalance.max_concurrent)).max(1);
     let limit = spec.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
     let limit = limit.and_then(|limit| quantity::bytes(&limit)).unwrap_or(u64::MAX);
@@ -79,27 +81,47 @@ pub(super) fn forecast(
         replicas_per_shard: [now.1, then.1],
         pods_to_add: pods(then).saturating_sub(pods(now)),
         pods_to_remove: pods(now).saturating_sub(pods(then)),
+        pods_to_replace: if is_replaced { pods((now.0.min(then.0), now.1.min(then.1))) } else { 0 },
         slots_to_move,
         bytes_to_move,
         seconds: bytes_to_move.div_ceil(pace * at_once),
-        notes: notes(cluster, then),
+        notes: [refusals(cluster, &next), notes(cluster, spec)].concat(),
     }
 }
 
-fn notes(cluster: &RedisCluster, (shards, replicas): (u16, u8)) -> Vec<String> {
-    let spec = &cluster.spec;
-    let mut notes = Vec::new();
-    let removed = spec.shards.saturating_sub(shards);
-    let max_step = spec.scale_in.max_step;
-    if max_step > 0 && removed > max_step {
-        notes.push(format!(
-            "spec.scaleIn.maxStep allows {max_step} shards less at once: it will be refused"
-        ));
+/// The operator's own image is not known here, and need not be: the status has pinned one.
+fn sifted(object: &RedisCluster) -> (ValidatedCluster, Vec<InvalidSpec>) {
+    let (node_repository, node_tag) = (String::new(), String::new());
+    sift(object, &Defaults { node_repository, node_tag, operator_namespace: None, has_dns: true })
+}
+
+fn revision_of(object: &RedisCluster) -> String {
+    let (wish, _) = sifted(object);
+    revision(&wish, wish.new_cluster_id)
+}
+
+/// What the API server or the operator will say no to.
+fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
+    let (wish, faults) = sifted(next);
+    let broken =
+        violated_rules(next, Some(cluster)).map(|rule| format!("{}: {}", rule.path, rule.message));
+    let mut all: BTreeSet<String> = faults.iter().map(ToString::to_string).chain(broken).collect();
+    let shards = cluster.status.iter().flat_map(|status| &status.shard_status);
+    let used: u64 = shards.map(|shard| shard.used_bytes.unsigned_abs()).sum();
+    let room = wish.room_bytes().map(|room| room.saturating_mul(wish.shards.into()));
+    if let Some(room) = room.filter(|room| wish.shards < cluster.spec.shards && *room < used) {
+        all.insert(format!("the shards that stay hold {}, not {}", bytes(room), bytes(used)));
     }
-    if shards != spec.shards && spec.rebalance.bandwidth_per_second.is_some() {
+    all.into_iter().map(|why| format!("it will be refused: {why}")).collect()
+}
+
+fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
+    let (spec, shards, replicas) = (&cluster.spec, next.shards, next.replicas_per_shard);
+    let mut notes = Vec::new();
+    if shards != spec.shards && next.rebalance.bandwidth_per_second.is_some() {
         notes.push("small values take up to twice as long: deleting keeps to the rate".to_owned());
     }
-    if shards > spec.shards && spec.rebalance.policy == RebalancePolicy::Manual {
+    if shards > spec.shards && next.rebalance.policy == RebalancePolicy::Manual {
         notes.push("new shards get slots when kubectl holdfast rebalance asks for it".to_owned());
     }
     if shards < 3 {
@@ -133,7 +155,8 @@ impl fmt::Display for Forecast {
             "{}: {now} -> {then} shards, {replicas} -> {replicas_then} replicas each",
             self.cluster
         )?;
-        writeln!(f, "  pods    {} more, {} less", self.pods_to_add, self.pods_to_remove)?;
+        let (more, less, replaced) = (self.pods_to_add, self.pods_to_remove, self.pods_to_replace);
+        writeln!(f, "  pods    {more} more, {less} less, {replaced} replaced")?;
         let time = match self.seconds {
             0 => "at once".to_owned(),
             seconds @ 1..=119 => format!("some {seconds} s"),
@@ -163,9 +186,24 @@ mod tests {
         .unwrap()
     }
 
+    fn counted(cluster: &RedisCluster, shards: Option<u16>, replicas: Option<u8>) -> Forecast {
+        let (shards, replicas_per_shard) = (shards.unwrap_or(3), replicas.unwrap_or(1));
+        forecast(cluster, RedisClusterSpec { shards, replicas_per_shard, ..cluster.spec.clone() })
+    }
+
+    #[test]
+    fn another_spec_tells_of_pods_that_are_replaced_and_of_data_that_do_not_fit() {
+        let to = |spec| forecast(&three_shards(), serde_json::from_value(spec).unwrap());
+        assert_eq!(to(json!({"shards": 3, "config": {"timeout": 5}})).pods_to_replace, 0);
+        let small = to(json!({"shards": 2, "resources": {"limits": {"memory": "8Gi"}}}));
+        assert_eq!(small.pods_to_replace, 4);
+        assert!(small.notes[0].contains("refused: the shards that stay hold 12"), "{small}");
+        assert!(to(json!({"shards": 3, "maxMemory": "auto"})).notes[0].contains("spec.maxMemory"));
+    }
+
     #[test]
     fn more_shards_take_an_even_part_from_each() {
-        let forecast = forecast(&three_shards(), Some(4), None);
+        let forecast = counted(&three_shards(), Some(4), None);
         assert_eq!((forecast.slots_to_move, forecast.bytes_to_move), (4096, 4096 << 20));
         assert_eq!((forecast.pods_to_add, forecast.pods_to_remove), (2, 0));
         assert!(forecast.notes.is_empty(), "{:?}", forecast.notes);
@@ -175,21 +213,21 @@ mod tests {
     fn slots_that_move_only_when_asked_stay_unless_their_shard_goes() {
         let mut cluster = three_shards();
         cluster.spec.rebalance.policy = RebalancePolicy::Manual;
-        let more = forecast(&cluster, Some(4), None);
+        let more = counted(&cluster, Some(4), None);
         assert_eq!((more.slots_to_move, more.notes.len()), (0, 1), "{:?}", more.notes);
-        assert_eq!(forecast(&cluster, Some(2), None).slots_to_move, 5461);
+        assert_eq!(counted(&cluster, Some(2), None).slots_to_move, 5461);
     }
 
     #[test]
     fn fewer_shards_move_all_that_the_last_ones_have() {
-        let forecast = forecast(&three_shards(), Some(1), Some(0));
+        let forecast = counted(&three_shards(), Some(1), Some(0));
         assert_eq!((forecast.slots_to_move, forecast.pods_to_remove), (10922, 5));
         assert_eq!(forecast.notes.len(), 3, "{:?}", forecast.notes);
     }
 
     #[test]
     fn nothing_moves_when_nothing_changes() {
-        let forecast = forecast(&three_shards(), None, None);
+        let forecast = counted(&three_shards(), None, None);
         assert_eq!((forecast.slots_to_move, forecast.seconds), (0, 0));
         assert!(forecast.to_string().contains("0 move, 0 B, at once"));
     }

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use tokio::process::Command;
 
-use super::{PluginError, Session, api_error};
+use super::{Output, PluginError, Session, api_error};
 use crate::api::RedisCluster;
 use crate::resources::CLIENT_PORT;
 
@@ -38,6 +38,7 @@ pub(super) async fn open(
         in_the_pod(session, pod_name)
     };
     let program = client.as_std().get_program().to_string_lossy().into_owned();
+    client.args((session.output == Output::Json).then_some("--json"));
     let ended = client.args(words).status().await;
     let ended = ended.map_err(|e| PluginError::Order(format!("failed to start {program}: {e}")))?;
     if ended.success() {

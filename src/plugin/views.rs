@@ -18,10 +18,11 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
+use super::door::{self, Door, Visit};
 use super::table::{Tone, cell, plain, table};
 use super::{PluginError, Session};
 use crate::api::RedisCluster;
-use crate::link::{CONTROL_USER, Connection};
+use crate::link::CONTROL_USER;
 use crate::resources::{CONTROL_PORT, SecretPurpose};
 
 /// Longest wait for a node, the way to it included.
@@ -100,27 +101,23 @@ fn parse(text: &str) -> (BTreeMap<String, Told>, BTreeSet<String>) {
     (nodes, places)
 }
 
-async fn ask(connection: &Connection, words: &[&str]) -> Result<String, String> {
+async fn ask(connection: &mut Visit, words: &[&str]) -> Result<String, String> {
     let mut cmd = redis::cmd(words.first().copied().unwrap_or_default());
     cmd.arg(words.get(1..).unwrap_or_default());
     match connection.ask(&cmd).await {
         Ok(Value::BulkString(text)) => Ok(String::from_utf8_lossy(&text).into_owned()),
         Ok(Value::VerbatimString { text, .. }) => Ok(text),
         Ok(other) => Err(format!("{words:?} was answered with {other:?}")),
-        Err(e) => Err(e.to_string()),
+        Err(why) => Err(why),
     }
 }
 
 /// One node's view, and where it says that others are.
-async fn look(
-    name: &str,
-    address: &str,
-    user: &[&str],
-) -> Result<(View, BTreeSet<String>), String> {
+async fn look(name: &str, address: &str, door: &Door) -> Result<(View, BTreeSet<String>), String> {
     let asked = async {
-        let connection = Connection::open(address, user, || ()).await.map_err(|e| e.to_string())?;
-        let nodes = ask(&connection, &["CLUSTER", "NODES"]).await?;
-        let info = ask(&connection, &["CLUSTER", "INFO"]).await?;
+        let mut connection = door.open(address).await?;
+        let nodes = ask(&mut connection, &["CLUSTER", "NODES"]).await?;
+        let info = ask(&mut connection, &["CLUSTER", "INFO"]).await?;
         let (nodes, places) = parse(&nodes);
         let ok = info.contains("cluster_state:ok");
         Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, places))
@@ -129,14 +126,14 @@ async fn look(
 }
 
 /// Views of all nodes of which the one at this address tells.
-pub(super) async fn of_address(address: &str) -> Result<Vec<View>, PluginError> {
+pub(super) async fn of_address(address: &str, wish: &door::Wish) -> Result<Vec<View>, PluginError> {
     let password = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty());
-    let user = Vec::from_iter(password.as_deref());
-    let first = look(address, address, &user).await;
+    let door = Door::of(wish, address, password).map_err(PluginError::Views)?;
+    let first = look(address, address, &door).await;
     let (_, places) = first.map_err(|e| PluginError::Views(format!("{address}: {e}")))?;
     let mut views = Vec::new();
     for place in places {
-        let seen = look(&place, &place, &user).await;
+        let seen = look(&place, &place, &door).await;
         views.push(seen.map_or_else(|why| View::missing(&place, why), |(view, _)| view));
     }
     Ok(views)
@@ -150,14 +147,14 @@ pub(super) async fn of_cluster(
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let secret = SecretPurpose::Internal;
     let password = session.password(&secret.secret_name(&name), secret.key()).await?;
-    let user = [CONTROL_USER, &password];
+    let door = Door::plain(CONTROL_USER, &password);
 
     let mut views = Vec::new();
     for pod in session.pods(&name).await? {
         let pod_name = pod.name_any();
         let seen = match way_to(&pod, &namespace, session.context.as_deref()).await {
             Ok((address, way)) => {
-                let seen = look(&pod_name, &address, &user).await;
+                let seen = look(&pod_name, &address, &door).await;
                 drop(way);
                 seen
             }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use holdfast_e2e::world::run;
-use holdfast_e2e::{Load, World, program};
+use holdfast_e2e::{Load, World, in_repository, program};
 
 /// Runs the plugin that cargo has built beside this test.
 fn holdfast(world: &World, args: &[&str]) -> String {
@@ -26,7 +26,7 @@ fn volumes_grow_and_primaries_change_places_while_clients_write() {
     let larger = r#"{"spec":{"storage":{"size":"2Gi"}}}"#;
     world.kubectl(&["patch", "rediscluster", "cache", "--type=merge", "-p", larger]);
     world.wait_ready("cache", Duration::from_secs(120));
-    let sizes = "jsonpath={.items[*].spec.resources.requests.storage}";
+    let sizes = "jsonpath={.items[*].status.capacity.storage}";
     assert_eq!(world.kubectl(&["get", "pvc", "-o", sizes]), ["2Gi"; 6].join(" "));
 
     let shown = holdfast(&world, &["status", "cache"]);
@@ -44,6 +44,12 @@ fn volumes_grow_and_primaries_change_places_while_clients_write() {
         assert_eq!(holdfast(&world, &["cli", "cache", "--", "SET", key, "two words"]).trim(), "OK");
         assert_eq!(holdfast(&world, &["cli", "cache", "--", "GET", key]).trim(), "two words");
     }
+
+    let as_json = holdfast(&world, &["cli", "cache", "-o", "json", "--", "MGET", "a", "{a}b"]);
+    assert_eq!(as_json.trim(), r#"["two words",null]"#);
+    let next =
+        holdfast(&world, &["plan", "cache", "-f", &in_repository("crds/samples/cache.yaml")]);
+    assert!(next.contains("6 replaced") && next.contains("refused: spec.storage"), "{next}");
 
     assert_eq!(uids(), before, "a pod was replaced");
     let outcome = load.finish(&world, "cache", &[]);

@@ -1,0 +1,124 @@
+//! How `verify` gets into a node that may be anybody's: user, password, TLS.
+//!
+//! The options are those of `redis-cli`. Not known here: what is asked.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use redis::{Cmd, Value};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use crate::link::exchange;
+
+/// What a person says of the way in.
+#[derive(Args, Default)]
+pub(super) struct Wish {
+    /// The user to log in as; default: `default`.
+    #[arg(long, requires = "address")]
+    user: Option<String>,
+    /// Speaks TLS. Nodes that are known by an address must have the name given in --address.
+    #[arg(long, requires = "address")]
+    tls: bool,
+    /// Authorities to trust, in PEM; default: those of this machine.
+    #[arg(long, requires = "tls", value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// A certificate to show, in PEM.
+    #[arg(long, requires = "tls", requires = "key", value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Its key, in PEM.
+    #[arg(long, requires = "cert", value_name = "FILE")]
+    key: Option<PathBuf>,
+}
+
+/// The way in.
+pub(super) struct Door {
+    /// The words of AUTH; none for no AUTH.
+    login: Vec<String>,
+    /// With the name that nodes have which tell none.
+    tls: Option<(TlsConnector, String)>,
+}
+
+trait Transport: AsyncRead + AsyncWrite + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
+
+/// A connection behind the door.
+pub(super) struct Visit(Box<dyn Transport>);
+
+impl Door {
+    /// Without TLS.
+    pub(super) fn plain(user: &str, password: &str) -> Self {
+        Self { login: vec![user.to_owned(), password.to_owned()], tls: None }
+    }
+
+    /// For the cluster of the node at `address`. The error names the option that is wrong.
+    pub(super) fn of(wish: &Wish, address: &str, password: Option<String>) -> Result<Self, String> {
+        if wish.user.is_some() && password.is_none() {
+            return Err("--user needs a password in REDISCLI_AUTH".to_owned());
+        }
+        let tls = wish.tls.then(|| connector(wish)).transpose()?;
+        let tls = tls.map(|connector| (connector, host_of(address).to_owned()));
+        Ok(Self { login: wish.user.iter().cloned().chain(password).collect(), tls })
+    }
+
+    /// Connects to `HOST:PORT` and logs in.
+    pub(super) async fn open(&self, address: &str) -> Result<Visit, String> {
+        let stream = TcpStream::connect(address).await.map_err(|e| e.to_string())?;
+        let mut visit = match &self.tls {
+            None => Visit(Box::new(stream)),
+            Some((connector, first)) => {
+                let host = host_of(address);
+                let is_address = |host: &str| host.parse::<IpAddr>().is_ok();
+                let name = if is_address(host) && !is_address(first) { first } else { host };
+                let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string())?;
+                Visit(Box::new(connector.connect(name, stream).await.map_err(|e| e.to_string())?))
+            }
+        };
+        if !self.login.is_empty() {
+            visit.ask(redis::cmd("AUTH").arg(&self.login)).await?;
+        }
+        Ok(visit)
+    }
+}
+
+impl Visit {
+    /// The reply to one command; an error of the node is an error.
+    pub(super) async fn ask(&mut self, cmd: &Cmd) -> Result<Value, String> {
+        let reply = exchange(&mut self.0, &cmd.get_packed_command()).await;
+        reply.and_then(Value::extract_error).map_err(|e| e.to_string())
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+fn connector(wish: &Wish) -> Result<TlsConnector, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match &wish.cacert {
+        Some(path) => certificates("--cacert", path)?,
+        None => rustls_native_certs::load_native_certs().certs,
+    });
+    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let config = match (&wish.cert, &wish.key) {
+        (Some(cert), Some(key)) => {
+            let key = PrivateKeyDer::from_pem_file(key).map_err(|e| format!("--key: {e}"))?;
+            let config = builder.with_client_auth_cert(certificates("--cert", cert)?, key);
+            config.map_err(|e| format!("--cert with --key: {e}"))?
+        }
+        _ => builder.with_no_client_auth(),
+    };
+    Ok(Arc::new(config).into())
+}
+
+fn certificates(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .map_err(|e| format!("failed to read {option} {}: {e}", path.display()))
+}
