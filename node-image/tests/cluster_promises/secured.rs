@@ -150,7 +150,7 @@ fn a_node_of_another_authority_gets_no_word_in() {
 
 #[test]
 fn a_node_tells_which_certificate_it_shows_and_why_not_that_of_its_files() {
-    let SecuredCluster { cluster, folder } = create(1, 0);
+    let SecuredCluster { cluster, folder } = create(3, 0);
     let state = || cluster.nodes[0].state();
     let first = state().certificate.unwrap();
     std::fs::write(folder.join("key"), "no key at all").unwrap();
