@@ -5,6 +5,7 @@
 //!
 //! Not known here: what is done about a cluster.
 
+mod allocator;
 mod check;
 mod clusters;
 mod lease;
@@ -97,6 +98,7 @@ pub async fn run(
 ) -> Result<(), ControllerError> {
     let metrics = Arc::new(Metrics::default());
     let mut tasks = JoinSet::new();
+    tasks.spawn(allocator::give_back());
     if let Some(address) = options.http_address {
         let listener = http::listen(address)
             .await

@@ -51,6 +51,8 @@ const BREATH_IN_VAIN: Duration = Duration::from_secs(1);
 /// Looks without hurry that run at once, and after how long a slow one lets the next begin.
 const TURNS: usize = 2;
 const TURN_MAX: Duration = Duration::from_millis(200);
+/// The same with the slow ones, which all are while the API server is.
+const LOOKS_MAX: usize = 8;
 
 /// Plans that are remembered, to see that one comes back.
 const RECENT: usize = 4;
@@ -58,7 +60,7 @@ const RECENT: usize = 4;
 /// Keeps a task for each cluster that somebody wakes. Never ends by itself.
 pub(super) async fn keep_all(world: &Arc<World>, mut woken: mpsc::UnboundedReceiver<ClusterKey>) {
     let mut bells: BTreeMap<ClusterKey, Arc<Notify>> = BTreeMap::new();
-    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Semaphore::new(TURNS)));
+    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Turns::new()));
     loop {
         tokio::select! {
             key = woken.recv() => {
@@ -93,7 +95,7 @@ async fn keep(
     world: Arc<World>,
     key: ClusterKey,
     bell: Arc<Notify>,
-    turns: Arc<Semaphore>,
+    turns: Arc<Turns>,
 ) -> ClusterKey {
     let (mut memory, mut told) = (Memory::default(), Told::default());
     let mut pace = Pace::default();
@@ -102,10 +104,10 @@ async fn keep(
         let turn = match hurry {
             Hurry::Now => None,
             Hurry::WhenWoken => tokio::select! {
-                turn = turns.acquire() => turn.ok(),
+                turn = turns.take() => turn,
                 () = bell.notified() => None,
             },
-            Hurry::None => turns.acquire().await.ok(),
+            Hurry::None => turns.take().await,
         };
         let started = Instant::now();
         let look = Box::pin(reconcile(&world, &key, &mut memory, &mut told));
@@ -151,8 +153,28 @@ fn is_being_made(world: &World, key: &ClusterKey) -> bool {
     status.is_none_or(|status| status.phase == "Creating")
 }
 
+/// Room for looks without hurry.
+struct Turns {
+    running: Semaphore,
+    begun: Semaphore,
+}
+
+/// A place among those that have begun, and one among those that run.
+type Turn<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
+
+impl Turns {
+    fn new() -> Self {
+        Self { running: Semaphore::new(TURNS), begun: Semaphore::new(LOOKS_MAX) }
+    }
+
+    async fn take(&self) -> Option<Turn<'_>> {
+        Some((self.begun.acquire().await.ok()?, self.running.acquire().await.ok()?))
+    }
+}
+
 /// A look that waits for silent nodes gives its turn away meanwhile.
-async fn in_turn<T>(turn: Option<SemaphorePermit<'_>>, look: impl Future<Output = T>) -> T {
+async fn in_turn<T>(turn: Option<Turn<'_>>, look: impl Future<Output = T>) -> T {
+    let (_begun, turn) = turn.unzip();
     let mut look = std::pin::pin!(look);
     let quick = timeout(TURN_MAX, &mut look).await;
     drop(turn);

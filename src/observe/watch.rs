@@ -17,21 +17,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{
-    ConfigMap, PersistentVolumeClaim, Pod, PodSpec, Service, ServiceAccount,
-};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt, watcher as watch_stream};
 use kube::{Api, Client, Resource, ResourceExt};
-use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
+use super::kept::{Kept, Shelved};
 use super::reading;
-use crate::api::{ANNOTATION_OPTIONS, LABEL_CLUSTER, RedisCluster};
+use crate::api::{LABEL_CLUSTER, RedisCluster};
 use crate::validate::InvalidSpec;
 
 /// Which cluster: namespace and name.
@@ -48,64 +46,10 @@ pub struct Shelf<K> {
     held: Mutex<Held<K>>,
 }
 
-/// What lies on a shelf. Only what is looked at later is kept: a whole pod takes some 40 kB.
-pub trait Shelved: ResourceExt + Sized {
-    /// Drops what nobody reads of this kind.
-    fn shed(&mut self) {}
-
-    /// The object as it is kept.
-    fn shelved(mut self) -> Arc<Self> {
-        self.meta_mut().managed_fields = None;
-        self.shed();
-        Arc::new(self)
-    }
-}
-
-impl Shelved for RedisCluster {}
-impl Shelved for Service {}
-impl Shelved for ConfigMap {}
-impl Shelved for ServiceAccount {}
-impl Shelved for NetworkPolicy {}
-impl Shelved for PersistentVolumeClaim {}
-
-impl Shelved for PodDisruptionBudget {
-    fn shed(&mut self) {
-        self.status = None;
-    }
-}
-
-impl Shelved for StatefulSet {
-    fn shed(&mut self) {
-        self.spec.iter_mut().for_each(|spec| spec.template.spec = None);
-    }
-}
-
-impl Shelved for Pod {
-    fn shed(&mut self) {
-        let node_name = self.spec.take().and_then(|spec| spec.node_name);
-        self.spec = Some(PodSpec { node_name, ..PodSpec::default() });
-        self.metadata.owner_references = None;
-        self.metadata.annotations = self
-            .metadata
-            .annotations
-            .take()
-            .and_then(|mut all| Some(BTreeMap::from([all.remove_entry(ANNOTATION_OPTIONS)?])));
-        let Some(status) = &mut self.status else { return };
-        if let Some(conditions) = &mut status.conditions {
-            conditions.retain(|condition| condition.type_ == "Ready");
-            conditions.shrink_to_fit();
-        }
-        if let Some(containers) = &mut status.container_statuses {
-            containers.iter_mut().for_each(|container| container.volume_mounts = None);
-            containers.shrink_to_fit();
-        }
-    }
-}
-
 struct Held<K> {
-    current: BTreeMap<ClusterKey, BTreeMap<String, Arc<K>>>,
+    current: BTreeMap<ClusterKey, BTreeMap<String, Kept<K>>>,
     /// The list that is being received; it replaces `current` when it is complete.
-    incoming: BTreeMap<ClusterKey, BTreeMap<String, Arc<K>>>,
+    incoming: BTreeMap<ClusterKey, BTreeMap<String, Kept<K>>>,
 }
 
 impl<K> Default for Shelf<K> {
@@ -115,16 +59,21 @@ impl<K> Default for Shelf<K> {
     }
 }
 
-impl<K> Shelf<K> {
+impl<K: Shelved> Shelf<K> {
     /// All objects of a cluster, ordered by name.
     pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
         let held = self.lock();
-        held.current.get(cluster).map(|by| by.values().cloned().collect()).unwrap_or_default()
+        held.current
+            .get(cluster)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .filter_map(Kept::object)
+            .collect()
     }
 
     /// One object of a cluster.
     pub fn get(&self, cluster: &ClusterKey, name: &str) -> Option<Arc<K>> {
-        self.lock().current.get(cluster)?.get(name).cloned()
+        self.lock().current.get(cluster)?.get(name)?.object()
     }
 
     /// Clusters that have an object here.
@@ -133,10 +82,7 @@ impl<K> Shelf<K> {
     }
 
     /// Puts an object here that the API server has just answered with.
-    pub fn put(&self, cluster: &ClusterKey, object: K)
-    where
-        K: Shelved,
-    {
+    pub fn put(&self, cluster: &ClusterKey, object: K) {
         let mut held = self.lock();
         let by_name = held.current.entry(cluster.clone()).or_default();
         keep_newer(by_name, object);
@@ -149,10 +95,7 @@ impl<K> Shelf<K> {
         event: Event<K>,
         namespace: Option<&str>,
         key_of: impl Fn(&K) -> Option<ClusterKey>,
-    ) -> Vec<ClusterKey>
-    where
-        K: Shelved,
-    {
+    ) -> Vec<ClusterKey> {
         let is_watched = |key: &ClusterKey| namespace.is_none_or(|name| name == key.namespace);
         let mut held = self.lock();
         match event {
@@ -178,7 +121,7 @@ impl<K> Shelf<K> {
             Event::InitApply(object) => {
                 if let Some(key) = key_of(&object) {
                     let name = object.name_any();
-                    held.incoming.entry(key).or_default().insert(name, object.shelved());
+                    held.incoming.entry(key).or_default().insert(name, Kept::new(object));
                 }
                 Vec::new()
             }
@@ -201,19 +144,14 @@ impl<K> Shelf<K> {
 }
 
 /// An event may be older than what we have put here ourselves, or be the echo of it; then it is no
-/// news, and the answer is false. Versions of one resource can be compared as numbers; where they
-/// are none, the last word counts.
-fn keep_newer<K: Shelved>(by_name: &mut BTreeMap<String, Arc<K>>, object: K) -> bool {
-    let version = |o: &K| o.resource_version().and_then(|v| v.parse::<u64>().ok());
+/// news, and the answer is false.
+fn keep_newer<K: Shelved>(by_name: &mut BTreeMap<String, Kept<K>>, object: K) -> bool {
     let name = object.name_any();
-    let known = by_name.get(&name).is_some_and(|held| {
-        let told = version(&object);
-        held.uid() == object.uid() && told.is_some() && version(held) >= told
-    });
-    if !known {
-        by_name.insert(name, object.shelved());
+    let is_known = by_name.get(&name).is_some_and(|kept| kept.is_as_new_as(&object));
+    if !is_known {
+        by_name.insert(name, Kept::new(object));
     }
-    !known
+    !is_known
 }
 
 /// Everything that is watched.
@@ -348,7 +286,7 @@ impl Watching<'_> {
     ) -> watch::Receiver<bool>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-        K: Shelved + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+        K: Shelved + Clone + Debug + Send + Sync + 'static,
     {
         self.objects_then(tasks, shelf, |_, _, _| ())
     }
@@ -362,7 +300,7 @@ impl Watching<'_> {
     ) -> watch::Receiver<bool>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-        K: Shelved + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+        K: Shelved + Clone + Debug + Send + Sync + 'static,
     {
         let (complete, is_complete) = watch::channel(false);
         let (shelves, wake) = (Arc::clone(self.shelves), self.wake.clone());

@@ -2,6 +2,7 @@
 //!
 //! The Lease passes untouched and uncounted. Not known here: what the operator is asked for.
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -98,6 +99,12 @@ fn spoil(events: Body) -> UnsyncBoxBody<Bytes, kube::Error> {
     StreamBody::new(late.chain(stream::iter([Ok(Frame::data(gone.into()))]))).boxed_unsync()
 }
 
+/// The program of the operator's image, where `HOLDFAST_OPERATOR` names it. That of the tests has
+/// the embedded Kubernetes and the node in it.
+pub(crate) fn shipped() -> Option<OsString> {
+    std::env::var_os("HOLDFAST_OPERATOR")
+}
+
 pub(crate) struct Operator {
     process: Child,
     command: Command,
@@ -125,7 +132,7 @@ impl Operator {
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), pass));
             }
         });
-        let mut command = Command::new(crate::HOLDFAST);
+        let mut command = Command::new(shipped().unwrap_or_else(|| crate::HOLDFAST.into()));
         command
             .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])
             .env_clear();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::operator::Operator;
+use crate::operator::{Operator, shipped};
 use crate::stand_ins::StandIns;
 use crate::{is_all_asked_for, until_ready, wish};
 
@@ -32,8 +32,10 @@ async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
          them not the program's file"
     );
     assert_eq!(writes, 0);
-    // The file has the embedded Kubernetes and the node in it, which the image has not.
-    assert!(!is_all_asked_for() || (rate <= 0.1 && own <= 30.0));
+    if is_all_asked_for() {
+        assert!(shipped().is_some(), "HOLDFAST_OPERATOR must name the image's program");
+        assert!(rate <= 0.1 && resident <= 30.0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,8 +9,12 @@ const BANNED_IN_NAMES: [&str; 5] = ["Manager", "Handler", "Util", "Helper", "Imp
 const BANNED_MODULES: [&str; 8] =
     ["manager", "handler", "handlers", "util", "utils", "helper", "helpers", "common"];
 /// The only places that may hold `unsafe`, see docs/architecture.md.
-const UNSAFE_ALLOWED: [&str; 3] =
-    ["node-image/src/allocator.rs", "node-image/store/src/table/", "node-image/store/src/entry.rs"];
+const UNSAFE_ALLOWED: [&str; 4] = [
+    "src/controller/allocator.rs",
+    "node-image/src/allocator.rs",
+    "node-image/store/src/table/",
+    "node-image/store/src/entry.rs",
+];
 
 fn report(rule: &str, found: &[String]) {
     assert!(found.is_empty(), "{rule}:\n  {}", found.join("\n  "));
@@ -157,6 +161,5 @@ fn unsafe_code_stays_in_the_named_modules() {
 
 fn has_unsafe(line: &str) -> bool {
     let code = line.split("//").next().unwrap_or("").trim();
-    let opens = [concat!("unsa", "fe {"), concat!("unsa", "fe fn"), concat!("unsa", "fe impl")];
-    opens.iter().any(|open| code.contains(open))
+    ["{", "fn", "impl", "extern"].iter().any(|what| code.contains(&format!("unsa{} {what}", "fe")))
 }

@@ -1,0 +1,148 @@
+//! An object as it lies on a shelf.
+//!
+//! A pod as it comes takes some 40 kB, and still 5 kB in a hundred small pieces without all that
+//! nobody reads. Those pieces lie among what a look needs for a moment, and keep its pages from
+//! going back to the kernel. So objects are kept as JSON, in one piece, and read anew for each
+//! look.
+//! Not known here: whose they are, and where they come from.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements, Service,
+    ServiceAccount,
+};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::api::{ANNOTATION_OPTIONS, RedisCluster};
+
+/// What lies on a shelf.
+pub trait Shelved: ResourceExt + Serialize + DeserializeOwned {
+    /// False for what is asked for too often to be read each time.
+    const IS_PACKED: bool = true;
+
+    /// Drops what nobody reads of this kind.
+    fn shed(&mut self) {}
+}
+
+/// One version of an object.
+pub(super) struct Kept<K> {
+    uid: Option<String>,
+    version: Option<u64>,
+    form: Form<K>,
+}
+
+enum Form<K> {
+    Whole(Arc<K>),
+    Packed(Box<[u8]>),
+}
+
+impl<K: Shelved> Kept<K> {
+    pub(super) fn new(mut object: K) -> Self {
+        object.meta_mut().managed_fields = None;
+        object.shed();
+        let (uid, version) = (object.uid(), version_of(&object));
+        let form = match K::IS_PACKED.then(|| serde_json::to_vec(&object)) {
+            Some(Ok(json)) => Form::Packed(json.as_slice().into()),
+            _ => Form::Whole(Arc::new(object)),
+        };
+        Self { uid, version, form }
+    }
+
+    /// The object; Kubernetes' own types read whatever they have written.
+    pub(super) fn object(&self) -> Option<Arc<K>> {
+        match &self.form {
+            Form::Whole(object) => Some(Arc::clone(object)),
+            Form::Packed(json) => serde_json::from_slice(json).ok().map(Arc::new),
+        }
+    }
+
+    /// Versions of one resource can be compared as numbers; where they are none, the last word
+    /// counts.
+    pub(super) fn is_as_new_as(&self, object: &K) -> bool {
+        let told = version_of(object);
+        self.uid == object.uid() && told.is_some() && self.version >= told
+    }
+}
+
+fn version_of(object: &impl ResourceExt) -> Option<u64> {
+    object.resource_version()?.parse().ok()
+}
+
+impl Shelved for RedisCluster {
+    const IS_PACKED: bool = false;
+}
+
+impl Shelved for Service {}
+impl Shelved for ConfigMap {}
+impl Shelved for ServiceAccount {}
+impl Shelved for NetworkPolicy {}
+impl Shelved for PersistentVolumeClaim {}
+
+impl Shelved for PodDisruptionBudget {
+    fn shed(&mut self) {
+        self.status = None;
+    }
+}
+
+impl Shelved for StatefulSet {
+    fn shed(&mut self) {
+        self.spec.iter_mut().for_each(|spec| spec.template.spec = None);
+    }
+}
+
+impl Shelved for Pod {
+    fn shed(&mut self) {
+        let PodSpec { node_name, containers, .. } = self.spec.take().unwrap_or_default();
+        let limited = containers.into_iter().filter_map(|whole| {
+            let limits = Some(whole.resources?.limits?);
+            let resources = Some(ResourceRequirements { limits, ..Default::default() });
+            Some(Container { name: whole.name, resources, ..Container::default() })
+        });
+        self.spec =
+            Some(PodSpec { node_name, containers: limited.collect(), ..PodSpec::default() });
+        self.metadata.owner_references = None;
+        self.metadata.annotations = self
+            .metadata
+            .annotations
+            .take()
+            .and_then(|mut all| Some(BTreeMap::from([all.remove_entry(ANNOTATION_OPTIONS)?])));
+        let Some(status) = &mut self.status else { return };
+        if let Some(conditions) = &mut status.conditions {
+            conditions.retain(|condition| condition.type_ == "Ready");
+        }
+        if let Some(containers) = &mut status.container_statuses {
+            containers.iter_mut().for_each(|container| container.volume_mounts = None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_comes_back_with_all_that_is_read_of_it() {
+        let ended =
+            json!({"containerID": "c", "exitCode": 9, "finishedAt": "2026-01-02T03:04:05Z"});
+        let mut read = json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "uid": "u"},
+            "spec": {"nodeName": "m", "containers": [
+                {"name": "node", "resources": {"limits": {"memory": "1Gi"}}}]},
+            "status": {"podIP": "10.0.0.1", "containerStatuses": [{"name": "node", "ready": false,
+                "image": "", "imageID": "", "restartCount": 1, "state": {"terminated": ended}}]},
+        });
+        let expected: Pod = serde_json::from_value(read.clone()).unwrap();
+        read["spec"]["containers"][0]["image"] = json!("nobody reads it");
+        let kept = Kept::<Pod>::new(serde_json::from_value(read).unwrap());
+        assert_eq!(*kept.object().unwrap(), expected);
+    }
+}
