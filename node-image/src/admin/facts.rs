@@ -69,6 +69,8 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
         cluster_enabled,
         cluster_ok: state.cluster_ok,
         slots_owned: slots(&state.slots),
+        is_managed: !state.pod_uid.is_empty(),
+        is_followed: state.peers.iter().any(|peer| peer.primary_id == state.node_id),
         replica_in_sync: shared.stats.link_up.get() != 0,
         bus_idle_ms: if cluster_enabled { idle(shared.bus.tick_ms()) } else { 0 },
         core_idle_ms: idle(core_tick_ms),

@@ -28,6 +28,10 @@ pub struct Health {
     pub cluster_ok: bool,
     /// Slots that this node owns.
     pub slots_owned: u16,
+    /// An operator gives it its part in a cluster.
+    pub is_managed: bool,
+    /// Some node is its replica.
+    pub is_followed: bool,
     /// A replica's link is up and its first full sync is complete.
     pub replica_in_sync: bool,
     /// Milliseconds since the bus thread last turned.
@@ -64,8 +68,9 @@ impl Health {
 
     /// Clients that are sent here get answers.
     ///
-    /// A fresh node without slots is ready as soon as it serves: it is waiting to be joined, and
-    /// nobody could join it if that needed a cluster first.
+    /// A fresh node is ready as soon as it serves, for whoever waits for that to join it. Not so
+    /// under an operator: a budget would count it as a copy of its shard, and let the only real one
+    /// go.
     pub fn ready(&self) -> Verdict {
         self.started()?;
         match self.boot {
@@ -82,6 +87,9 @@ impl Health {
             }
             NodeRole::Primary if self.slots_owned > 0 && !self.cluster_ok => {
                 Err("the cluster is down in this node's view".to_owned())
+            }
+            NodeRole::Primary if self.slots_owned == 0 && self.is_managed && !self.is_followed => {
+                Err("the node has no part in the cluster yet".to_owned())
             }
             NodeRole::Replica | NodeRole::Primary => Ok(()),
         }
@@ -121,6 +129,15 @@ mod tests {
         assert_eq!(fresh.ready(), Ok(()));
         assert!(Health { boot: BootState::Loading, ..fresh.clone() }.ready().is_err());
         assert!(Health { slots_owned: 1, ..fresh }.ready().is_err());
+    }
+
+    /// The story: a drain took a shard's replica, and its primary as soon as the empty successor
+    /// ran.
+    #[test]
+    fn a_fresh_node_of_an_operator_counts_for_no_budget() {
+        let fresh = Health { is_managed: true, slots_owned: 0, ..serving() };
+        assert!(fresh.ready().is_err());
+        assert_eq!(Health { is_followed: true, ..fresh }.ready(), Ok(()));
     }
 
     #[test]

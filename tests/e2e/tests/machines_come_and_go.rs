@@ -6,6 +6,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_e2e::api::API;
 use holdfast_e2e::redis_nodes::primary;
 use holdfast_e2e::strike::strike;
 use holdfast_e2e::world::{PATIENCE, do_to_machine, fault_tool, run};
@@ -37,6 +38,35 @@ fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
         load.finish(&world, name, &[]).assert_unharmed();
     }
     world.kubectl(&["uncordon", machine]);
+    world.end();
+}
+
+/// The story: the replica's empty successor was ready at once, and the budget let the primary go.
+#[test]
+fn an_empty_pod_is_no_copy_to_a_budget() {
+    let Some(world) = World::new("budget") else { return };
+    world.create("cache", "shards: 1");
+    let leader = primary(&world, "cache", &world.password("cache"), 0).unwrap();
+    let replica = world.pods("cache").into_iter().find(|pod| *pod != leader).unwrap();
+    world.edit("cache", json!({"paused": true}));
+    world.kubectl(&["wait", "rediscluster/cache", "--for=condition=Paused"]);
+    let evict = |pod: &Pod| {
+        let path = format!("/api/v1/namespaces/{}/pods/{}/eviction", world.namespace, pod.name);
+        let eviction =
+            json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}});
+        API.ask("POST", &path, "json", &eviction).unwrap().0 == 201
+    };
+    world.wait("the replica may go", PATIENCE, || evict(&replica).then_some(()));
+    world.wait("the kubelet has asked its successor", PATIENCE, || {
+        let events = world.kubectl(&["get", "events", "--field-selector=reason=Unhealthy"]);
+        let pods = world.pods("cache");
+        let runs =
+            pods.iter().any(|pod| pod.runs && ![&leader.uid, &replica.uid].contains(&&pod.uid));
+        (runs && events.contains("Readiness probe failed")).then_some(())
+    });
+    assert!(!evict(&leader), "the only copy was let go");
+    world.change("cache", json!({"paused": false}));
+    world.wait("the primary may go now", PATIENCE, || evict(&leader).then_some(()));
     world.end();
 }
 
