@@ -1680,7 +1680,9 @@ spec:
                     description: The same for people, as `40s` or `3m`.
                     type: string
                   etaSeconds:
-                    description: Seconds until all slots have moved, at the pace so far; absent where it is not known.
+                    description: |-
+                      Seconds until all slots have moved or all pods are replaced, at the pace so far; absent
+                      where it is not known.
                     format: int64
                     type: integer
                   lastError:

@@ -8,6 +8,7 @@
 //! Not known here: the wish, and what any fact means.
 
 mod add_ons;
+pub(crate) mod kept;
 mod kube;
 mod memory;
 mod nodes;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 
 use ::kube::ResourceExt;
 
-use crate::api::{Carried, FINALIZER, RedisCluster};
+use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey};
 use crate::observed::{NodeView, Observed, PodFact};
 use crate::resources::SecretPurpose;
 use crate::world::{World, now_ms};
@@ -101,8 +102,16 @@ pub async fn observe(
         objects: kube::objects(&world.shelves, key),
         ..Observed::default()
     };
+    if world.shelves.take_written(key) {
+        memory.outdate_unwatched();
+    }
     let passwords = kube::secrets(world, key, &object, memory).await?;
     let control_password = passwords.of(SecretPurpose::Internal);
+    let made = SecretPurpose::DefaultUser;
+    if let Some(password) = passwords.of(made) {
+        let reference = SecretKey { name: made.secret_name(&key.name), key: made.key().to_owned() };
+        observed.passwords.insert(reference, references::digest(password.as_bytes()));
+    }
     observed.objects.extend(passwords.facts);
     references::observe(world, key, &object, memory, &mut observed).await?;
     if let Some(password) = &control_password {

@@ -44,8 +44,8 @@ pub struct Observed {
     pub volumes: Vec<VolumeFact>,
     /// Everything else that a cluster consists of (services, budgets, ...), ordered.
     pub objects: Vec<ObjectFact>,
-    /// Passwords that the object refers to: a digest of each, never the password itself. What is
-    /// not there is missing.
+    /// Passwords that the object refers to or was given: a digest of each, never the password
+    /// itself. What is not there is missing.
     pub passwords: BTreeMap<SecretKey, PasswordDigest>,
     /// The certificate that the object refers to.
     pub certificate: Option<CertificateFact>,
@@ -92,6 +92,8 @@ pub struct StatefulSetFact {
     pub volume_size: String,
     /// It is being deleted, or will be, since the object that it belongs to is gone.
     pub deleting: bool,
+    /// It has an owner reference.
+    pub has_owner: bool,
 }
 
 /// A pod, and what its node said.
@@ -115,6 +117,8 @@ pub struct PodFact {
     pub zone: String,
     /// Engine options that are read only at a start, as the pod was made for them.
     pub options: BTreeMap<String, String>,
+    /// Bytes of memory that its node's container may take; `None` without a limit.
+    pub memory_limit_bytes: Option<u64>,
     /// Label `holdfast.dev/revision`: what the pod was made from.
     pub revision: String,
     /// Label `holdfast.dev/role` as it stands; empty without one. Never believed, only kept right.
@@ -245,6 +249,8 @@ pub struct ObjectFact {
     pub uid: String,
     /// Annotation `holdfast.dev/applied`: hash of what was applied last; empty without one.
     pub applied_hash: String,
+    /// It has an owner reference.
+    pub has_owner: bool,
     /// For a Secret: the names of its keys. Empty for others. Values are never observed.
     pub keys: Vec<String>,
     /// The object as the API server gave it, to notice foreign edits; null for a Secret.

@@ -14,6 +14,7 @@ mod failover;
 mod fate;
 mod fence;
 mod join;
+pub(crate) mod memory;
 mod objects;
 mod presence;
 mod replicas;
@@ -96,11 +97,14 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     plan
 }
 
-/// What is done although the wish is invalid: a dead primary is replaced, and nothing else. A
-/// mistyped option must not cost a cluster that cannot elect its failover.
+/// What is done although the wish is invalid: a dead primary is replaced, a deleted object is let
+/// go, and nothing else. A mistyped option must not cost a cluster that cannot elect its failover.
 pub fn rescue(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let mut plan = Plan::default();
-    if let Some(context) = Context::new(cluster, observed).filter(|_| !cluster.paused) {
+    if cluster.paused || observed.deleting && deletion::delete(cluster, observed, &mut plan) {
+        return plan;
+    }
+    if let Some(context) = Context::new(cluster, observed) {
         failover::failover(&context, &mut plan);
     }
     plan.steps.retain(|step| matches!(step, Step::DeclareDead { .. } | Step::Failover { .. }));

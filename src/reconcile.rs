@@ -51,7 +51,7 @@ pub async fn reconcile(
     let reported = if faults.is_empty() {
         report(&seen.object, &cluster, &seen.observed, &plan, &outcome)
     } else {
-        report_invalid(&seen.object, seen.observed.at_ms, &faults, &outcome)
+        report_invalid(&seen.object, &cluster, &seen.observed, &plan, &faults, &outcome)
     };
     let is_under_way = faults.is_empty() && reported.status.operation.is_some();
     act::tell(world, &seen, &outcome.done, reported, told).await?;

@@ -21,10 +21,10 @@ use k8s_openapi::jiff::Timestamp;
 use crate::api::conditions::ConditionType;
 use crate::api::quantity;
 use crate::api::{
-    CertificateStatus, Endpoints, LABEL_CLUSTER, LABEL_ROLE, RedisCluster, RedisClusterStatus,
-    ReplicaStatus, SecretKey, ShardStatus, SlotCounts,
+    Endpoints, LABEL_CLUSTER, LABEL_ROLE, RedisCluster, RedisClusterStatus, ReplicaStatus,
+    SecretKey, ShardStatus, SlotCounts,
 };
-use crate::observed::{CertificateFact, Observed};
+use crate::observed::Observed;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, slots_text};
 use crate::resources::{CLIENT_PORT, TLS_PORT, revision};
@@ -78,7 +78,7 @@ pub fn report(
         slots: slot_counts(&topology),
         endpoints: Some(endpoints(cluster, &topology)),
         volume_size: volume_size(cluster, observed),
-        certificate: certificate(cluster, observed),
+        certificate: facts.certificate_status(),
         conditions: facts.conditions(&standing.conditions),
         phase: facts.phase(&standing).to_owned(),
         version: facts.version(),
@@ -131,23 +131,18 @@ fn volume_size(cluster: &ValidatedCluster, observed: &Observed) -> String {
     largest.map(quantity::of_bytes).unwrap_or_default()
 }
 
-fn certificate(cluster: &ValidatedCluster, observed: &Observed) -> Option<CertificateStatus> {
-    let secret = cluster.tls.as_ref()?.secret(&cluster.name);
-    let Some(CertificateFact::Readable { serial, not_after_ms }) = &observed.certificate else {
-        return None;
-    };
-    Some(CertificateStatus { secret, serial: serial.clone(), not_after: date(*not_after_ms) })
-}
-
 /// A moment as RFC 3339 writes it.
 fn date(at_ms: i64) -> String {
     Timestamp::from_millisecond(at_ms).map(|at| at.to_string()).unwrap_or_default()
 }
 
-/// Reports on an object whose wish does not make sense, and on failovers in spite of that.
+/// Reports on an object whose wish does not make sense: that, and whether the cluster serves, which
+/// alerts go by.
 pub fn report_invalid(
     object: &RedisCluster,
-    at_ms: i64,
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    plan: &Plan,
     errors: &[InvalidSpec],
     outcome: &Outcome,
 ) -> Report {
@@ -166,9 +161,23 @@ pub fn report_invalid(
     let options = texts.iter().filter_map(|text| text.strip_prefix("spec.config."));
     let pending = status.config.take().unwrap_or_default().pending_restart;
     status.config = in_force::config_status(pending, options.map(str::to_owned));
-    // What was true of the world before is not known to have changed.
-    let judged = conditions::merge(&standing.conditions, &[ready], generation, at_ms);
-    status.conditions.retain(|old| old.type_ != ConditionType::Ready.as_str());
+    let mut verdicts = vec![ready];
+    if standing.formed {
+        let topology = Topology::new(&cluster.name, &standing.cluster_id, observed);
+        // The counts of this wish are not carried out, and may not even be readable.
+        let pods = observed.stateful_sets.iter().map(|set| set.replicas).min().unwrap_or(1);
+        let (shards, replicas_per_shard) =
+            (existing_shards(observed) as u16, pods.saturating_sub(1));
+        let stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
+        let facts = Facts::new(&stands, observed, plan, outcome, &topology, true);
+        verdicts.extend(conditions::OF_HEALTH.map(|kind| facts.judge(kind)));
+        // Such a plan does not look for every risk: that it names none is no news.
+        verdicts.extend(Some(facts.judge(ConditionType::DataLossRisk)).filter(|risk| risk.holds));
+        status.slots = slot_counts(&topology);
+    }
+    // The rest is about the wish, and stays as it was for the last one that made sense.
+    let judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
+    status.conditions.retain(|old| judged.iter().all(|new| new.type_ != old.type_));
     status.conditions.splice(0..0, judged);
     let events = events::events(&standing, &status, outcome);
     Report { status, events }

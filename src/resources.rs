@@ -19,7 +19,7 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub use config_map::configuration;
+pub use config_map::{configuration, max_memory_in};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
 pub use object::{Kind, Object, SecretPurpose, is_within};
 pub use pod::{GRACE_SECONDS, revision};
@@ -33,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
-use crate::api::{LABEL_CLUSTER, LABEL_SHARD};
+use crate::api::{DeletionPolicy, LABEL_CLUSTER, LABEL_SHARD};
 use crate::validate::ValidatedCluster;
 
 /// Version of these templates. A cluster remembers by which version its pods were made; a change
@@ -131,26 +131,29 @@ fn with_shard(
     labels
 }
 
-/// `metadata` with name, namespace, labels and the owner, which takes the object along when it
-/// goes.
+/// The owner references by which everything goes with the object.
+pub fn owners(name: &str, uid: &str) -> Value {
+    json!([{
+        "apiVersion": "holdfast.dev/v1alpha1",
+        "kind": "RedisCluster",
+        "name": name,
+        "uid": uid,
+        "controller": true,
+        "blockOwnerDeletion": true,
+    }])
+}
+
+/// `metadata` with name, namespace, labels and the owner; a protected cluster's has none (ADR 27).
 fn metadata(
     cluster: &ValidatedCluster,
     name: &str,
     labels: &BTreeMap<&'static str, String>,
 ) -> Value {
-    json!({
-        "name": name,
-        "namespace": cluster.namespace,
-        "labels": labels,
-        "ownerReferences": [{
-            "apiVersion": "holdfast.dev/v1alpha1",
-            "kind": "RedisCluster",
-            "name": cluster.name,
-            "uid": cluster.uid,
-            "controller": true,
-            "blockOwnerDeletion": true,
-        }],
-    })
+    let mut metadata = json!({"name": name, "namespace": cluster.namespace, "labels": labels});
+    if cluster.deletion_policy != DeletionPolicy::Protect {
+        metadata["ownerReferences"] = owners(&cluster.name, &cluster.uid);
+    }
+    metadata
 }
 
 #[cfg(test)]

@@ -155,6 +155,17 @@ impl ValidatedCluster {
         mark_of(&self.restart)
     }
 
+    /// Bytes of memory that a node's container may take; `None` without a limit.
+    pub fn memory_limit_bytes(&self) -> Option<u64> {
+        quantity::bytes(self.limits.get("memory")?)
+    }
+
+    /// Bytes of data that a node can hold: `maxMemory`, or else what `auto` would make of the
+    /// limit.
+    pub fn room_bytes(&self) -> Option<u64> {
+        self.max_memory_bytes.or_else(|| Some(self.memory_limit_bytes()? / 100 * AUTO_PERCENT))
+    }
+
     /// Where the default user's password is.
     pub fn password(&self) -> SecretKey {
         let purpose = if self.is_default_disabled {
@@ -345,7 +356,7 @@ fn amounts(
 }
 
 /// What `auto` leaves of the memory limit for the data set; the rest is for buffers.
-const AUTO_PERCENT: u64 = 75;
+pub(crate) const AUTO_PERCENT: u64 = 75;
 
 fn max_memory(wish: &str, limits: &BTreeMap<String, String>, faults: &mut Faults) -> Option<u64> {
     let path = "spec.maxMemory";

@@ -19,6 +19,17 @@ pub enum Effect {
     Apply(Box<Object>),
     /// Creation of a Secret with a fresh password, if there is none of that name.
     CreateSecret(SecretPurpose),
+    /// The owner references of a rendered object.
+    Owner {
+        /// What it is.
+        kind: Kind,
+        /// Its name.
+        name: String,
+        /// Its uid.
+        uid: String,
+        /// The cluster's object, or nobody.
+        is_owned: bool,
+    },
     /// The label with the role of a pod's node.
     Label {
         /// Name of the pod.
@@ -115,6 +126,7 @@ impl Effect {
         match self {
             Self::Apply(_) => "Apply",
             Self::CreateSecret(_) => "CreateSecret",
+            Self::Owner { .. } => "Owner",
             Self::Label { .. } => "Label",
             Self::Grow { .. } => "Grow",
             Self::Delete { .. } => "Delete",
@@ -139,6 +151,7 @@ impl Effect {
         match self {
             Self::Apply(object) => format!("apply {} {}", object.kind.as_str(), object.name),
             Self::CreateSecret(purpose) => format!("create the Secret for {purpose:?}"),
+            Self::Owner { kind, name, .. } => format!("set the owner of {} {name}", kind.as_str()),
             Self::Label { pod, role, .. } => format!("label Pod {pod} as {role}"),
             Self::Grow { claim, size, .. } => format!("grow the volume claim {claim} to {size}"),
             Self::Delete { what, name, .. } => format!("delete {} {name}", what.kind()),
@@ -171,6 +184,10 @@ pub fn in_words(step: &Step, object: &Arc<RedisCluster>) -> Vec<Effect> {
         Step::Annotate { name, value } => vec![Effect::Annotate(name, value.clone())],
         Step::Apply(object) => vec![Effect::Apply(object.clone())],
         Step::CreateSecret(purpose) => vec![Effect::CreateSecret(*purpose)],
+        Step::SetOwner { kind, name, uid, is_owned } => {
+            let (name, uid) = (name.clone(), uid.clone());
+            vec![Effect::Owner { kind: *kind, name, uid, is_owned: *is_owned }]
+        }
         Step::DeleteObject { kind, name, uid } => vec![delete(Deleted::Rendered(*kind), name, uid)],
         Step::DeletePod { name, uid, .. } => vec![delete(Deleted::Pod, name, uid)],
         Step::LabelRole { pod, uid, role } => {
@@ -253,6 +270,7 @@ fn orders(step: &Step) -> Vec<Effect> {
         | Step::Annotate { .. }
         | Step::Apply(_)
         | Step::CreateSecret(_)
+        | Step::SetOwner { .. }
         | Step::DeleteObject { .. }
         | Step::DeletePod { .. }
         | Step::LabelRole { .. }

@@ -15,15 +15,15 @@ use ::kube::api::{
 use ::kube::core::GroupVersion;
 use ::kube::{Api, Resource, ResourceExt};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
-use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::effect::Deleted;
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster};
 use crate::observe::Seen;
-use crate::observe::watch::{ClusterKey, Shelf, Shelved};
-use crate::resources::{Kind, Object, SecretPurpose, secret};
+use crate::observe::kept::Shelved;
+use crate::observe::watch::{ClusterKey, Shelf};
+use crate::resources::{Kind, Object, SecretPurpose, owners, secret};
 use crate::validate::validate;
 use crate::world::World;
 
@@ -63,6 +63,16 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
             Ok(())
         }
         Effect::CreateSecret(purpose) => create_secret(world, seen, key, *purpose, &what).await,
+        Effect::Owner { kind, name, uid, is_owned } => {
+            let owners =
+                is_owned.then(|| owners(&key.name, &seen.object.uid().unwrap_or_default()));
+            let patch = serde_json::json!({"metadata": {"uid": uid, "ownerReferences": owners}});
+            let api: Api<DynamicObject> =
+                Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
+            let patched = within(&what, api.patch(name, &merging(), &Patch::Merge(&patch))).await?;
+            shelve(world, key, *kind, patched);
+            Ok(())
+        }
         Effect::Grow { claim, uid, size } => {
             let patch = serde_json::json!({
                 "metadata": { "uid": uid },
@@ -70,11 +80,7 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
             });
             let api: Api<PersistentVolumeClaim> =
                 Api::namespaced(world.client.clone(), &key.namespace);
-            let params = PatchParams {
-                field_manager: Some(FIELD_MANAGER.to_owned()),
-                ..PatchParams::default()
-            };
-            let grown = within(&what, api.patch(claim, &params, &Patch::Merge(&patch))).await?;
+            let grown = within(&what, api.patch(claim, &merging(), &Patch::Merge(&patch))).await?;
             world.shelves.volumes.put(key, grown);
             Ok(())
         }
@@ -201,11 +207,13 @@ async fn patch_metadata(
         fields.insert("resourceVersion".to_owned(), seen.object.resource_version().into());
     }
     let patch = serde_json::json!({ "metadata": metadata });
-    let params =
-        PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-    let written = within(what, api.patch(&key.name, &params, &Patch::Merge(&patch))).await?;
+    let written = within(what, api.patch(&key.name, &merging(), &Patch::Merge(&patch))).await?;
     world.shelves.clusters.put(key, written);
     Ok(())
+}
+
+fn merging() -> PatchParams {
+    PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() }
 }
 
 /// Puts what was applied where the watch would have put it.
@@ -222,7 +230,7 @@ fn shelve(world: &World, key: &ClusterKey, kind: Kind, object: DynamicObject) {
     }
 }
 
-fn put<K: Shelved + DeserializeOwned>(shelf: &Shelf<K>, key: &ClusterKey, object: DynamicObject) {
+fn put<K: Shelved>(shelf: &Shelf<K>, key: &ClusterKey, object: DynamicObject) {
     // What cannot be read is left to the watch, which says so.
     if let Ok(typed) = object.try_parse::<K>() {
         shelf.put(key, typed);

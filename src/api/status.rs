@@ -203,7 +203,8 @@ pub struct Operation {
     pub bytes_total: i64,
     /// The part of these that has moved.
     pub bytes_moved: i64,
-    /// Seconds until all slots have moved, at the pace so far; absent where it is not known.
+    /// Seconds until all slots have moved or all pods are replaced, at the pace so far; absent
+    /// where it is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eta_seconds: Option<i64>,
     /// The same for people, as `40s` or `3m`.
@@ -232,7 +233,7 @@ pub struct Endpoints {
     pub password_key: String,
 }
 
-/// The certificate that nodes show.
+/// The certificate that nodes show; while they show several, the one that expires first.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateStatus {

@@ -72,6 +72,7 @@ fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact>
             .map(|size| size.0.clone())
             .unwrap_or_default(),
         deleting: set.meta().deletion_timestamp.is_some() || is_left_behind(set, cluster_uid),
+        has_owner: !set.owner_references().is_empty(),
     })
 }
 
@@ -107,6 +108,7 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
         machine_ip: status.and_then(|s| s.host_ip.clone()).unwrap_or_default(),
         zone: pod.labels().get(LABEL_ZONE).cloned().unwrap_or_default(),
         options: options.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
+        memory_limit_bytes: memory_limit(pod).and_then(|limit| quantity::bytes(&limit.0)),
         revision: pod.labels().get(LABEL_REVISION).cloned().unwrap_or_default(),
         role_label: pod.labels().get(LABEL_ROLE).cloned().unwrap_or_default(),
         deleting: pod.metadata.deletion_timestamp.is_some(),
@@ -122,6 +124,11 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
         incarnation: None,
         name,
     })
+}
+
+fn memory_limit(pod: &Pod) -> Option<&Quantity> {
+    let node = pod.spec.as_ref()?.containers.iter().find(|c| c.name == CONTAINER)?;
+    node.resources.as_ref()?.limits.as_ref()?.get("memory")
 }
 
 fn container(status: &ContainerStatus) -> ContainerFact {
@@ -200,6 +207,7 @@ pub(super) fn fact<K: ResourceExt + Serialize>(kind: Kind, object: &K) -> Object
         name: object.name_any(),
         uid: object.uid().unwrap_or_default(),
         applied_hash: applied_hash(object),
+        has_owner: !object.owner_references().is_empty(),
         keys: Vec::new(),
         live: serde_json::to_value(object).unwrap_or_default(),
     }

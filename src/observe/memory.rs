@@ -114,6 +114,13 @@ impl Memory {
         (read_at.elapsed() < age_max).then(|| secret.clone())
     }
 
+    /// The operator has written something that no watch tells of: it is read anew.
+    pub(super) fn outdate_unwatched(&mut self) {
+        self.add_ons.outdate();
+        self.secrets.clear();
+        self.users = None;
+    }
+
     pub(super) fn keep_secret(&mut self, purpose: SecretPurpose, secret: Option<Secret>) {
         match secret {
             Some(mut secret) => {

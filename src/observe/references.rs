@@ -77,11 +77,7 @@ pub(super) async fn observe(
         facts.unwrap_or_else(|| unusable(format!("there is no Secret {name}")))
     });
     let name = users_name(&key.name);
-    let was_written = world.shelves.take_written(key);
-    if was_written {
-        memory.add_ons.outdate();
-    }
-    if was_written || !memory.knows_users(AGE_MAX) {
+    if !memory.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
         memory.keep_users(secret.as_ref().map(secret_fact));
     }
@@ -106,7 +102,7 @@ fn bare(password: &[u8]) -> &[u8] {
     password.strip_suffix(b"\r").unwrap_or(password)
 }
 
-fn digest(password: &[u8]) -> PasswordDigest {
+pub(super) fn digest(password: &[u8]) -> PasswordDigest {
     let digest = ring::digest::digest(&ring::digest::SHA256, bare(password));
     digest.as_ref().iter().fold(String::new(), |mut text, byte| {
         // Writing into a string cannot fail.

@@ -1,7 +1,8 @@
 //! The object is being deleted.
 //!
 //! Owner references take everything along; the operator has work only where its finalizer holds
-//! the object back: volumes that shall go too, or a protected cluster, which stays as it is.
+//! the object back: volumes that shall go too, or a protected cluster, which stays as it is. What
+//! belongs to a protected cluster has no owner, and gets it back before the object goes (ADR 27).
 
 use super::Plan;
 use super::objects::needs_finalizer;
@@ -9,6 +10,7 @@ use super::step::Step;
 use super::waiting::WaitingFor;
 use crate::api::DeletionPolicy;
 use crate::observed::Observed;
+use crate::resources::Kind;
 use crate::validate::ValidatedCluster;
 
 /// Pods of a machine that is off never end. After so long the claims are deleted all the same, and
@@ -18,11 +20,17 @@ const PATIENCE_MS: i64 = 5 * 60_000;
 /// True when the cluster goes; false when it is to be kept alive in spite of the deletion.
 pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut Plan) -> bool {
     if cluster.deletion_policy == DeletionPolicy::Protect && observed.has_finalizer {
-        let message = "spec.deletionPolicy is Protect; set it to Delete to let the cluster go";
+        let message = "spec.deletionPolicy is Protect; set it to Delete to let the cluster go, \
+                       pods and all";
         plan.wait(WaitingFor::Protected, &cluster.name, message.to_owned());
         return false;
     }
     if !observed.has_finalizer {
+        return true;
+    }
+    let owning = owner_changes(observed, true);
+    if !owning.is_empty() {
+        plan.steps.extend(owning);
         return true;
     }
     if !needs_finalizer(cluster) {
@@ -50,4 +58,21 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
         plan.wait(WaitingFor::Deletion, &cluster.name, message);
     }
     true
+}
+
+/// What it takes until all that the operator has made has an owner, or nothing of it has one.
+pub(super) fn owner_changes(observed: &Observed, is_owned: bool) -> Vec<Step> {
+    let sets = observed.stateful_sets.iter().filter(|set| !set.deleting);
+    let sets = sets.map(|s| (Kind::StatefulSet, &s.name, &s.uid, &s.applied_hash, s.has_owner));
+    let rest =
+        observed.objects.iter().map(|o| (o.kind, &o.name, &o.uid, &o.applied_hash, o.has_owner));
+    sets.chain(rest)
+        .filter(|(.., applied_hash, has_owner)| !applied_hash.is_empty() && *has_owner != is_owned)
+        .map(|(kind, name, uid, ..)| Step::SetOwner {
+            kind,
+            name: name.clone(),
+            uid: uid.clone(),
+            is_owned,
+        })
+        .collect()
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::replicas::pods_wished;
 use super::step::Step;
-use super::{Context, Plan, volumes};
+use super::{Context, Plan, deletion, memory, volumes};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretKey};
 use crate::observed::ObjectFact;
 use crate::resources::{
@@ -32,11 +32,16 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     if observed.deleting {
         return;
     }
+    let is_protected = context.cluster.deletion_policy == DeletionPolicy::Protect;
+    // Nothing is without an owner unless the finalizer holds the object back.
+    let changes = deletion::owner_changes(observed, !is_protected);
     match (needs_finalizer(context.cluster), observed.has_finalizer) {
+        (true, false) if is_protected => return plan.steps.push(Step::AddFinalizer),
         (true, false) => plan.steps.push(Step::AddFinalizer),
-        (false, true) => plan.steps.push(Step::RemoveFinalizer),
+        (false, true) if changes.is_empty() => plan.steps.push(Step::RemoveFinalizer),
         _ => {}
     }
+    plan.steps.extend(changes);
     for purpose in SecretPurpose::ALL {
         let cluster = context.cluster;
         let is_elsewhere = cluster.default_password.is_some() || cluster.is_default_disabled;
@@ -60,7 +65,9 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     }
     let mut shards: BTreeSet<u16> = context.shards.clone();
     shards.extend(observed.stateful_sets.iter().map(|set| set.shard));
-    let wished = foundations(context.cluster, context.cluster_id, &shards);
+    let held_back = memory::held_back(context.cluster, observed);
+    let wished =
+        foundations(held_back.as_ref().unwrap_or(context.cluster), context.cluster_id, &shards);
     for object in &wished {
         let fact = observed
             .objects
@@ -109,7 +116,9 @@ fn differs(object: &Object, fact: &ObjectFact) -> bool {
 /// What somebody else has made stays, whatever its labels are.
 fn is_own(context: &Context<'_>, fact: &ObjectFact) -> bool {
     let owners = fact.live["metadata"]["ownerReferences"].as_array();
-    owners.into_iter().flatten().any(|owner| owner["uid"] == context.cluster.uid.as_str())
+    owners.map_or(!fact.applied_hash.is_empty(), |owners| {
+        owners.iter().any(|owner| owner["uid"] == context.cluster.uid.as_str())
+    })
 }
 
 /// Budgets and outer addresses of shards that are gone, and what is no longer wished for.

@@ -3,7 +3,7 @@
 //! Little is done about it here: StatefulSets make pods, the kubelet starts them. What silence
 //! may mean for slots is decided elsewhere.
 
-use holdfast_wire::state::BootState;
+use holdfast_wire::state::{BootState, NodeState};
 
 use super::waiting::WaitingFor;
 use super::{Context, Plan, Step};
@@ -77,6 +77,10 @@ pub(super) fn label_roles(context: &Context<'_>, plan: &mut Plan) {
 
 fn pod_presence(pod: &PodFact, plan: &mut Plan) {
     let (reason, message) = match &pod.view {
+        NodeView::NotAsked if pod.machine.is_empty() => {
+            let why = "the pod has no machine yet; if that lasts, kubectl describe pod tells why";
+            (WaitingFor::PodRunning, why.to_owned())
+        }
         NodeView::NotAsked => {
             let why = match pod.container.waiting_reason.as_str() {
                 "" => "the pod has no address yet".to_owned(),
@@ -102,10 +106,15 @@ fn pod_presence(pod: &PodFact, plan: &mut Plan) {
         NodeView::Answered { .. } if pod.deleting => {
             (WaitingFor::Deletion, "the pod is on its way out".to_owned())
         }
-        NodeView::Answered { .. } if !pod.ready => {
+        // Who has no part in the cluster yet is not ready before it gets one.
+        NodeView::Answered { state, .. } if !pod.ready && has_part(state) => {
             (WaitingFor::PodReady, "the pod is not ready yet".to_owned())
         }
         NodeView::Answered { .. } => return,
     };
     plan.wait(reason, &pod.name, message);
+}
+
+fn has_part(state: &NodeState) -> bool {
+    !state.slots.is_empty() || !state.primary_id.is_empty()
 }

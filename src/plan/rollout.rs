@@ -2,9 +2,10 @@
 //! last; one pod of each of `maxParallelShards` shards at a time, and only while everything else is
 //! whole (S1, S2).
 //!
-//! Two exceptions, since a reverted mistake must heal without a hand. A pod whose node cannot even
-//! start may always be replaced: there is nothing to lose. One that is only held up by what runs
-//! beside its node does not count as a reason to wait, and comes first.
+//! Three exceptions, since a reverted mistake must heal without a hand. A pod whose node cannot
+//! even start may always be replaced: there is nothing to lose. So may one that has never caught up
+//! with a primary that serves. One that is only held up by what runs beside its node does not count
+//! as a reason to wait, and comes first.
 //! Not known here: what a revision is made of (`resources/pod.rs`).
 
 use holdfast_wire::state::BootState;
@@ -18,6 +19,9 @@ use crate::observed::{CertificateFact, PodFact};
 use crate::resources::shard_name;
 
 const OUTDATED: &str = "its revision is outdated";
+
+/// A node that has just started is given so long to catch up.
+const CATCHING_UP_MS: u64 = 10_000;
 
 pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     let (fenced, outdated): (Vec<_>, Vec<_>) = context
@@ -42,6 +46,12 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     }
     if let Some(message) = what_cannot_be_mounted(context) {
         plan.wait(WaitingFor::Secret, &context.cluster.name, message);
+        return;
+    }
+    let astray: Vec<_> = outdated.iter().filter(|pod| has_never_caught_up(context, pod)).collect();
+    if !astray.is_empty() {
+        let why = "it is of an outdated revision and does not catch up with its primary";
+        plan.steps.extend(astray.into_iter().map(|pod| delete(pod, why)));
         return;
     }
     if plan.moves_slots() {
@@ -84,7 +94,26 @@ fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
 }
 
 fn cannot_start(pod: &PodFact) -> bool {
-    pod.container.running_id.is_empty() && !pod.container.waiting_reason.is_empty()
+    pod.container.running_id.is_empty()
+        && (pod.machine.is_empty() || !pod.container.waiting_reason.is_empty())
+}
+
+/// All that it has is on its volume, and its shard is served without it.
+fn has_never_caught_up(context: &Context<'_>, pod: &PodFact) -> bool {
+    let Some(member) = context.member_at(pod.shard, pod.ordinal) else { return false };
+    let Leader::Member(leader) = context.topology.leader(pod.shard) else { return false };
+    let has_nothing = match member.primary_id {
+        Some(_) => {
+            member.state.has_copy == Some(false) || member.state.copy_is_of_this_life == Some(false)
+        }
+        None => member.is_empty(),
+    };
+    has_nothing
+        && !pod.ready
+        && member.is_ready()
+        && member.for_ms >= CATCHING_UP_MS
+        && leader.id != member.id
+        && leader.is_serving_primary()
 }
 
 fn delete(pod: &PodFact, why: &str) -> Step {
@@ -129,7 +158,10 @@ fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
         let is_synced = !must_follow || member.is_synced();
         let is_whole = member.state.boot == BootState::Ready && is_synced && !member.is_migrating();
         let is_held_up = member.pod.is_held_up && member.pod.revision != context.revision;
-        if !is_whole || member.pod.deleting || !(member.pod.ready || is_held_up) {
+        // A shard may wait for its first slots for long, and a node that is alone in it is not
+        // ready.
+        let is_idle = !must_follow && member.is_empty();
+        if !is_whole || member.pod.deleting || !(member.pod.ready || is_held_up || is_idle) {
             return Some(format!("{} is not ready and in sync", member.pod.name));
         }
     }

@@ -55,7 +55,7 @@ fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Opt
         };
         let is_empty = match context.member_at(set.shard, ordinal) {
             Some(member) => member.is_empty() && nobody_believes_in(context, member.id),
-            None => never_ran(pod) || is_left_out(context, pod),
+            None => never_ran(pod) || never_joined(context, pod) || is_left_out(context, pod),
         };
         if !is_empty {
             return Some(format!("{} has not said yet that it is empty", pod.name));
@@ -78,6 +78,14 @@ fn never_ran(pod: &PodFact) -> bool {
         && pod.container.ended.is_none()
         && pod.container.restarts == 0
         && pod.incarnation.is_none()
+}
+
+/// Its container ends whenever it starts, and nobody knows of a node that could be of its shard.
+fn never_joined(context: &Context<'_>, pod: &PodFact) -> bool {
+    let mut heard = context.topology.heard.values();
+    pod.container.running_id.is_empty()
+        && !pod.container.waiting_reason.is_empty()
+        && heard.all(|heard| heard.shard.is_some_and(|shard| shard != pod.shard))
 }
 
 fn is_left_over(context: &Context<'_>, volume: &VolumeFact) -> bool {

@@ -16,7 +16,7 @@ use super::bootstrap::tail;
 use super::step::Step;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, memory};
 use crate::api::{ANNOTATION_REBALANCE, RebalancePolicy};
 
 /// Most slots in one batch.
@@ -49,7 +49,8 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(
             WaitingFor::NoRoom,
             &context.cluster.name,
-            "the shards that stay cannot hold the data of those that go within maxMemory"
+            "the shards that stay cannot hold the data of those that go within maxMemory, or \
+             within 75 % of their memory limit where there is none"
                 .to_owned(),
         );
         return;
@@ -146,7 +147,9 @@ fn explain_missing_leaders(context: &Context<'_>, plan: &mut Plan) {
 }
 
 fn has_room(context: &Context<'_>) -> bool {
-    let Some(max_bytes) = context.cluster.max_memory_bytes else { return true };
+    let Some(max_bytes) = memory::room_now_bytes(context.cluster, context.observed) else {
+        return true;
+    };
     let owners = context.topology.members.values().filter(|member| !member.slots.is_empty());
     let used: u64 = owners.map(|member| member.state.used_bytes).sum();
     used <= max_bytes.saturating_mul(u64::from(context.cluster.shards))

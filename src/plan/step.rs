@@ -90,6 +90,17 @@ pub enum Step {
     Apply(Box<Object>),
     /// Create a Secret with a fresh random password, if there is none of that name.
     CreateSecret(SecretPurpose),
+    /// Give a rendered object its owner reference, or take that away.
+    SetOwner {
+        /// What it is.
+        kind: crate::resources::Kind,
+        /// Its name.
+        name: String,
+        /// Its uid.
+        uid: String,
+        /// It shall go when the cluster's object does.
+        is_owned: bool,
+    },
     /// Delete a rendered object that is no longer wanted.
     DeleteObject {
         /// What it is.
@@ -287,6 +298,9 @@ impl fmt::Display for Step {
             Self::RemoveFinalizer => f.write_str("remove finalizer"),
             Self::Apply(object) => write!(f, "apply {} {}", object.kind.as_str(), object.name),
             Self::CreateSecret(purpose) => write!(f, "create secret for {purpose:?}"),
+            Self::SetOwner { kind, name, is_owned, .. } => {
+                write!(f, "{} {} {name}", if *is_owned { "own" } else { "disown" }, kind.as_str())
+            }
             Self::DeleteObject { kind, name, .. } => {
                 write!(f, "delete {} {name}", kind.as_str())
             }

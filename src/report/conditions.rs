@@ -68,7 +68,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         merge(standing, &verdicts, self.cluster.generation, self.observed.at_ms)
     }
 
-    fn judge(&self, kind: ConditionType) -> Verdict {
+    pub(super) fn judge(&self, kind: ConditionType) -> Verdict {
         let (holds, reason, message) = match kind {
             ConditionType::Ready => self.ready(),
             ConditionType::Available => self.available(),
@@ -300,6 +300,15 @@ impl<'f, 'a> Facts<'f, 'a> {
                 return (false, "SecretMissing", message);
             }
         };
+        let password = observed.passwords.get(&cluster.password());
+        let is_behind = |member: &&Member<'_>| {
+            let has = &member.state.password_digest;
+            password.is_some_and(|wished| !has.is_empty() && has != wished)
+        };
+        if let Some(member) = self.topology.members.values().find(is_behind) {
+            let message = format!("{} has another password of the default user", member.pod.name);
+            return (false, "NodesPending", message);
+        }
         // Without any user there is no file, and so no revision.
         let is_none = |member: &Member<'_>| member.state.users_revision.is_empty();
         if cluster.users.is_empty() && self.topology.members.values().any(is_none) {
@@ -331,17 +340,22 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 
     fn tls_ready(&self) -> Judgement {
-        match &self.observed.certificate {
-            Some(CertificateFact::Readable { not_after_ms, .. }) => {
-                let when = super::date(*not_after_ms);
-                if *not_after_ms <= self.observed.at_ms {
-                    (false, "CertificateExpired", format!("it has expired at {when}"))
-                } else {
-                    (true, "CertificateValid", format!("it is good until {when}"))
-                }
-            }
-            Some(CertificateFact::Unusable { why }) => (false, "CertificateUnusable", why.clone()),
-            None => no("CertificateUnusable", "it was not looked at yet"),
+        if let Some(CertificateFact::Unusable { why }) = &self.observed.certificate {
+            return (false, "CertificateUnusable", why.clone());
+        }
+        let mut members = self.topology.members.values();
+        if let Some(member) = members.find(|member| !member.state.certificate_fault.is_empty()) {
+            let (name, fault) = (&member.pod.name, &member.state.certificate_fault);
+            return (false, "CertificateRefused", format!("{name} keeps the former one: {fault}"));
+        }
+        let Some(shown) = self.certificate() else {
+            return no("CertificateUnusable", "it was not looked at yet");
+        };
+        let when = super::date(shown.not_after_ms);
+        if shown.not_after_ms <= self.observed.at_ms {
+            (false, "CertificateExpired", format!("it has expired at {when}"))
+        } else {
+            (true, "CertificateValid", format!("it is good until {when}"))
         }
     }
 
@@ -355,6 +369,10 @@ impl<'f, 'a> Facts<'f, 'a> {
         }
     }
 }
+
+/// What can be judged whatever is wished for.
+pub(super) const OF_HEALTH: [ConditionType; 3] =
+    [ConditionType::Available, ConditionType::Degraded, ConditionType::SlotsCovered];
 
 /// Waiting for these is waiting for a person.
 pub(super) const NEEDS_A_PERSON: &[WaitingFor] = &[

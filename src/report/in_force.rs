@@ -1,11 +1,15 @@
-//! Which users and engine options the nodes have, by their own word.
+//! Which users, engine options and certificate the nodes have, by their own word.
 //!
 //! Not known here: the conditions that sum it up (`conditions.rs`).
 
 use std::collections::BTreeSet;
 
+use holdfast_wire::state::CertificateState;
+
 use super::conditions::Facts;
-use crate::api::{ConfigStatus, User, UserStatus};
+use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
+use crate::observed::CertificateFact;
+use crate::plan::memory;
 use crate::resources::users_text;
 
 /// As the schema says.
@@ -42,7 +46,26 @@ impl Facts<'_, '_> {
             let named = wished.keys().chain(has.keys());
             names.extend(named.filter(|name| wished.get(*name) != has.get(*name)));
         }
-        names.into_iter().cloned().collect()
+        let waits = memory::held_back(self.cluster, self.observed).map(|_| "maxmemory".to_owned());
+        names.into_iter().cloned().chain(waits).collect()
+    }
+
+    /// Of those that the nodes show, the one that expires first; the Secret's while none tells.
+    pub(super) fn certificate(&self) -> Option<CertificateState> {
+        let shown = self.topology.members.values().filter_map(|one| one.state.certificate.as_ref());
+        match (shown.min_by_key(|shown| shown.not_after_ms), &self.observed.certificate) {
+            (Some(shown), _) => Some(shown.clone()),
+            (None, Some(CertificateFact::Readable { serial, not_after_ms })) => {
+                Some(CertificateState { serial: serial.clone(), not_after_ms: *not_after_ms })
+            }
+            (None, _) => None,
+        }
+    }
+
+    pub(super) fn certificate_status(&self) -> Option<CertificateStatus> {
+        let secret = self.cluster.tls.as_ref()?.secret(&self.cluster.name);
+        let CertificateState { serial, not_after_ms } = self.certificate()?;
+        Some(CertificateStatus { secret, serial, not_after: super::date(not_after_ms) })
     }
 
     pub(super) fn version(&self) -> String {

@@ -50,6 +50,10 @@ pub(super) fn operation(
             let new = pods.filter(|pod| pod.revision == revision && pod.ready).count() as i32;
             let wished = facts.cluster.shards * (facts.cluster.replicas_per_shard + 1);
             operation.progress_percent = Some((100 * new / i32::from(wished)).min(100));
+            if facts.waiting(NEEDS_A_PERSON).is_none() {
+                let done = f64::from(new) / f64::from(wished);
+                operation.eta_seconds = eta_seconds(now_ms - started_at_ms, done);
+            }
         }
         _ => {}
     }
@@ -88,12 +92,17 @@ fn count_slots(facts: &Facts<'_, '_>, elapsed_ms: i64, operation: &mut Operation
     let done = (moved / f64::from(operation.slots_total)).min(1.0);
     operation.progress_percent = Some((done * 100.0) as i32);
     operation.bytes_moved = (operation.bytes_total as f64 * done) as i64;
-    if done > 0.0 && facts.plan.moves_slots() {
-        let seconds = (elapsed_ms.max(0) as f64 / 1000.0 * (1.0 - done) / done) as i64;
-        // What changes with every look would be written with every look.
-        let grain = if seconds < 60 { 10 } else { 60 };
-        operation.eta_seconds = Some((seconds / grain + 1) * grain);
+    if facts.plan.moves_slots() {
+        operation.eta_seconds = eta_seconds(elapsed_ms, done);
     }
+}
+
+/// How long the rest takes at the pace so far; `done` is from 0 to 1.
+fn eta_seconds(elapsed_ms: i64, done: f64) -> Option<i64> {
+    let seconds = (elapsed_ms.max(0) as f64 / 1000.0 * (1.0 - done).max(0.0) / done) as i64;
+    // What changes with every look would be written with every look.
+    let grain = if seconds < 60 { 10 } else { 60 };
+    (done > 0.0).then(|| (seconds / grain + 1) * grain)
 }
 
 /// The part of this node's running moves that is done, in slots.

@@ -1,11 +1,11 @@
 //! What a report promises: it is steady at rest, and `Ready` is every node's own word.
 
-use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
+use holdfast_wire::state::{BootState, CertificateState, NodeRole, NodeState, PeerState};
 use serde_json::json;
 
 use super::*;
 use crate::api::Carried;
-use crate::observed::{ContainerFact, NodeView, PodFact, StatefulSetFact};
+use crate::observed::{CertificateFact, ContainerFact, NodeView, PodFact, StatefulSetFact};
 use crate::plan::{Waiting, WaitingFor};
 use crate::validate::{Defaults, validate};
 
@@ -20,15 +20,24 @@ struct World {
 }
 
 impl World {
-    fn report(&self) -> Report {
+    fn cluster(&self) -> ValidatedCluster {
         let defaults = Defaults {
             node_repository: "node".into(),
             node_tag: "1".into(),
             operator_namespace: None,
             has_dns: true,
         };
-        let cluster = validate(&self.object, &defaults).unwrap();
-        report(&self.object, &cluster, &self.observed, &self.plan, &self.outcome)
+        validate(&self.object, &defaults).unwrap()
+    }
+
+    fn report_invalid(&self) -> Report {
+        let fault = InvalidSpec { path: "spec.maxMemory".into(), message: "is odd".into() };
+        let Self { object, observed, plan, outcome } = self;
+        report_invalid(object, &self.cluster(), observed, plan, &[fault], outcome)
+    }
+
+    fn report(&self) -> Report {
+        report(&self.object, &self.cluster(), &self.observed, &self.plan, &self.outcome)
     }
 
     fn state(&mut self, pod: usize) -> &mut NodeState {
@@ -61,6 +70,7 @@ fn pod(ordinal: u16, state: NodeState) -> PodFact {
         machine: "machine".into(),
         zone: String::new(),
         options: [].into(),
+        memory_limit_bytes: None,
         machine_ip: "192.168.0.1".into(),
         revision: "r".into(),
         role_label: String::new(),
@@ -117,6 +127,7 @@ fn at_rest() -> World {
             revision: "r".into(),
             volume_size: String::new(),
             deleting: false,
+            has_owner: true,
         }],
         pods: vec![pod(0, primary), pod(1, replica)],
         ..Observed::default()
@@ -285,10 +296,60 @@ fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
     let mut world = at_rest();
     let standing = world.report().status;
     world.object.status = Some(standing.clone());
-    let fault = InvalidSpec { path: "spec.maxMemory".into(), message: "is odd".into() };
-    let report = report_invalid(&world.object, 0, &[fault], &Outcome::default());
+    let report = world.report_invalid();
     assert_eq!(condition(&report.status, "Ready"), ("False".into(), "InvalidSpec".into()));
     assert_eq!(condition(&report.status, "SlotsCovered"), condition(&standing, "SlotsCovered"));
     assert_eq!(report.status.cluster_id, standing.cluster_id);
     assert!(report.events[0].note.contains("spec.maxMemory: is odd"));
+}
+
+/// The story: after a mistyped option the conditions stood still, and no alert told of an outage.
+#[test]
+fn an_outage_is_told_beside_an_invalid_wish() {
+    let mut world = at_rest();
+    let (about, message) = ("cache".into(), "no room".into());
+    world.plan.waiting_on.push(Waiting { reason: WaitingFor::NoRoom, about, message });
+    world.object.status = Some(world.report().status);
+    world.plan = Plan::default();
+    world.observed.pods[0].view = NodeView::Silent { for_ms: 0 };
+    let status = world.report_invalid().status;
+    assert_eq!(condition(&status, "DataLossRisk").0, "True", "a typo ends no alarm");
+    assert_eq!(condition(&status, "Available").0, "False");
+    assert_eq!(condition(&status, "Degraded").1, "ShardDown");
+    world.object.status = Some(status.clone());
+    assert_eq!(world.report_invalid().status, status, "and it is not written again and again");
+}
+
+/// The story: a renewal had a broken key, the nodes kept the old certificate, and the status and
+/// the alert went by the new one.
+#[test]
+fn the_certificate_that_is_told_is_one_that_nodes_show() {
+    let mut world = at_rest();
+    world.object.spec.tls = serde_json::from_value(json!({"secretName": "tls"})).unwrap();
+    let soon_ms = world.observed.at_ms + 1000;
+    let renewed = CertificateFact::Readable { serial: "2".into(), not_after_ms: 2 * soon_ms };
+    world.observed.certificate = Some(renewed);
+    let told = |world: &World| {
+        let status = world.report().status;
+        (status.certificate.clone().unwrap().serial, condition(&status, "TLSReady").1)
+    };
+    assert_eq!(told(&world), ("2".into(), "CertificateValid".into()));
+    world.state(1).certificate =
+        Some(CertificateState { serial: "1".into(), not_after_ms: soon_ms });
+    assert_eq!(told(&world), ("1".into(), "CertificateValid".into()));
+    world.observed.at_ms = soon_ms;
+    assert_eq!(told(&world).1, "CertificateExpired");
+    world.state(1).certificate_fault = "the key is another one's".into();
+    assert_eq!(told(&world).1, "CertificateRefused");
+}
+
+#[test]
+fn a_new_password_of_the_default_user_is_applied_when_every_node_takes_it() {
+    let mut world = at_rest();
+    world.observed.passwords.insert(world.cluster().password(), "new".into());
+    world.state(0).password_digest = "new".into();
+    world.state(1).password_digest = "old".into();
+    assert_eq!(condition(&world.report().status, "CredentialsApplied").1, "NodesPending");
+    world.state(1).password_digest = "new".into();
+    assert_eq!(condition(&world.report().status, "CredentialsApplied").0, "True");
 }

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use holdfast_wire::id::ClusterId;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::object::hash;
 use super::{
@@ -41,6 +41,12 @@ pub fn configuration(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Strin
         "# Rendered by the holdfast operator; edits are undone.\n# revision {}\n{text}",
         hash(&json!(text))
     )
+}
+
+/// The bytes of `maxmemory` in an object, if it is a cluster's ConfigMap and has them.
+pub fn max_memory_in(live: &Value) -> Option<u64> {
+    let mut lines = live["data"][KEY].as_str()?.lines();
+    lines.find_map(|line| line.strip_prefix("maxmemory ")?.parse().ok())
 }
 
 fn line(text: &mut String, name: &str, value: &str) {

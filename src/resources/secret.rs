@@ -10,13 +10,13 @@ use crate::validate::ValidatedCluster;
 /// The Secret of this purpose with this password. It is created once and never applied again.
 pub fn secret(cluster: &ValidatedCluster, purpose: SecretPurpose, password: &str) -> Object {
     let name = purpose.secret_name(&cluster.name);
-    let manifest = json!({
-        "metadata": metadata(cluster, &name, &common_labels(cluster)),
-        "type": "Opaque",
-    });
-    let mut object = Object::new(Kind::Secret, name, manifest);
-    if let Some(fields) = object.manifest.as_object_mut() {
-        fields.insert("stringData".to_owned(), json!({ purpose.key(): password }));
-    }
+    let metadata = metadata(cluster, &name, &common_labels(cluster));
+    // Its owner comes and goes with the policy, and its hash stays.
+    let hashed = json!({"metadata": {"name": name}, "type": "Opaque"});
+    let mut object = Object::new(Kind::Secret, name, hashed);
+    let annotations = object.manifest["metadata"]["annotations"].take();
+    object.manifest["metadata"] = metadata;
+    object.manifest["metadata"]["annotations"] = annotations;
+    object.manifest["stringData"] = json!({ purpose.key(): password });
     object
 }

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use holdfast::api::{RebalancePolicy, RedisClusterStatus};
 use holdfast::plan::{Plan, WaitingFor, plan};
 use holdfast::report::{Outcome, report};
+use holdfast::resources::max_memory_in;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
@@ -133,6 +134,8 @@ fn perform(world: &mut World, command: &str) -> String {
             world.restart_operator();
         }
         "delete" => world.deleting = true,
+        "delete-in-the-foreground" => world.delete_in_the_foreground(),
+        "maxmemory" => return format!("{:?}\n", world.objects.values().find_map(max_memory_in)),
         "show" => return show(world),
         "conditions" => return conditions(world),
         other => panic!("no such command: {other}"),

@@ -1,6 +1,7 @@
 //! What the status says over the course of a job.
 
 use holdfast::api::{Operation, RedisClusterStatus};
+use holdfast::observed::NodeView;
 use holdfast::plan::{Step, plan};
 use holdfast::report::{Outcome, report};
 use serde_json::{Value, json};
@@ -88,5 +89,47 @@ fn events_tell_of_a_new_primary_and_name_nodes_by_their_pods() {
     assert_eq!(
         notes,
         ["ordered cache-0-1 to take over from cache-0-0", "cache-0-1 leads shard 0 now"]
+    );
+}
+
+#[test]
+fn an_update_tells_when_it_will_end() {
+    let wish = json!({"shards": 2, "image": {"tag": "2"}});
+    let all = statuses(&mut at_rest(json!({"shards": 2})), wish);
+    let mut told = all.into_iter().filter_map(|status| status.operation);
+    assert!(told.any(|told| told.kind == "Update" && told.progress == "50%" && told.eta == "10s"));
+}
+
+/// The story: a certificate of another authority was taken back, and the one replica that had got
+/// it ran on for ever, reached nobody, and held the update up that would have mended it.
+#[test]
+fn an_outdated_replica_that_never_catches_up_is_replaced_and_one_that_has_a_copy_is_not() {
+    let mut world = at_rest(json!({"shards": 1}));
+    world.spec["image"] = json!({"tag": "2"});
+    let steps = plan(&world.cluster(), &world.observe()).steps;
+    steps.iter().for_each(|step| world.carry_out(step).unwrap());
+    let (cluster, observed) = (world.cluster(), world.observe());
+    for (has_copy, waited_ms, goes) in
+        [(false, 10_000, true), (false, 9000, false), (true, 60_000, false)]
+    {
+        let mut observed = observed.clone();
+        observed.pods[1].ready = false;
+        let NodeView::Answered { state, for_ms } = &mut observed.pods[1].view else { panic!() };
+        (state.link_up, state.has_copy, *for_ms) = (false, Some(has_copy), waited_ms);
+        state.copy_is_of_this_life = has_copy.then_some(true);
+        let steps = plan(&cluster, &observed).steps;
+        assert_eq!(steps.iter().any(|step| matches!(step, Step::DeletePod { .. })), goes);
+    }
+}
+
+#[test]
+fn a_limit_that_somebody_else_gave_the_pods_holds_no_maxmemory_back() {
+    let mut world = at_rest(json!({"shards": 1, "maxMemory": "200Mi"}));
+    world.spec["maxMemory"] = json!("400Mi");
+    let mut observed = world.observe();
+    observed.pods.iter_mut().for_each(|pod| pod.memory_limit_bytes = Some(1 << 30));
+    assert_eq!(
+        plan(&world.cluster(), &observed).steps[0].to_string(),
+        "apply ConfigMap cache-config"
     );
 }

@@ -35,6 +35,7 @@ pub(crate) struct Set {
     /// Size of its volumes; empty without.
     pub(crate) volume_size: String,
     pub(crate) deleting: bool,
+    pub(crate) has_owner: bool,
 }
 
 /// A pod.
@@ -286,13 +287,15 @@ impl World {
                 self.volume_sizes.insert(volume.clone(), set.volume_size.clone());
                 self.volumes.insert(volume, (format!("volume-{number}"), None));
             }
-            let machine = (shard + ordinal) % self.machines;
+            // No machine has that label.
+            let fits = set.template["spec"]["nodeSelector"]["nowhere"].is_null();
+            let machine = fits.then(|| format!("machine-{}", (shard + ordinal) % self.machines));
             let pod = Pod {
                 uid: format!("pod-{number}"),
                 shard,
                 ordinal,
                 ip: format!("10.0.{}.{}", number / 250, number % 250 + 1),
-                machine: format!("machine-{machine}"),
+                machine: machine.unwrap_or_default(),
                 revision: set.revision.clone(),
                 template: Rc::clone(&set.template),
                 role_label: String::new(),
@@ -315,12 +318,17 @@ impl World {
             if pod.broken || !pod.container.running_id.is_empty() {
                 continue;
             }
-            if self.machines_gone.contains(&pod.machine) {
+            if pod.machine.is_empty() || self.machines_gone.contains(&pod.machine) {
                 continue;
             }
             let image = pod.template["spec"]["containers"][0]["image"].as_str().unwrap();
             if image.ends_with(":missing") {
                 self.pods.get_mut(&name).unwrap().container.waiting_reason = "ErrImagePull".into();
+                continue;
+            }
+            if image.ends_with(":crashing") {
+                let container = &mut self.pods.get_mut(&name).unwrap().container;
+                (container.restarts, container.waiting_reason) = (1, "CrashLoopBackOff".into());
                 continue;
             }
             self.start_container(&name);
@@ -393,6 +401,13 @@ impl World {
                 node.dead_ticks = 0;
             }
         }
+    }
+
+    /// Kubernetes deletes what has an owner, whatever finalizers that has.
+    pub(crate) fn delete_in_the_foreground(&mut self) {
+        self.deleting = true;
+        self.sets.retain(|_, set| !set.has_owner);
+        self.objects.retain(|_, live| !live["metadata"]["ownerReferences"].is_array());
     }
 
     /// The object is deleted and takes everything along but the volumes; then there is a new one

@@ -23,6 +23,7 @@ fn pod(uid: &str, container: &str, state: Option<NodeState>) -> PodFact {
         machine: "node1".into(),
         zone: String::new(),
         options: [].into(),
+        memory_limit_bytes: None,
         machine_ip: "192.168.0.1".into(),
         revision: String::new(),
         role_label: String::new(),

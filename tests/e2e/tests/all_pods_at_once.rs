@@ -28,6 +28,16 @@ fn all_pods_deleted_at_once_form_the_same_cluster_again() {
     let times: Vec<_> = (0..rounds(1, 20)).map(once).collect();
     println!("Ready after the last pod ran: {}", summary(&times));
     assert_eq!(cluster_id(), first_id);
+    // Nobody introduces them now: they look each other up by their names.
+    world.edit("cache", json!({"paused": true}));
+    world.kubectl(&["wait", "rediscluster/cache", "--for=condition=Paused"]);
+    world.replace_all_pods(&["cache"]);
+    let all_run = Instant::now();
+    world.wait("the nodes serve by themselves", PATIENCE, || {
+        let are_ready = world.pods("cache").iter().all(|pod| pod.ready);
+        (are_ready && load.has_written_since(all_run)).then_some(())
+    });
+    println!("without the operator: {:.1?}", all_run.elapsed());
     load.finish(&world, "cache", &[]).assert_kept();
     world.end();
 }

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::primary;
+use holdfast_e2e::world::PATIENCE;
 use holdfast_e2e::{Load, World};
+use serde_json::json;
 
 fn kinds_left(world: &World) -> String {
     let kinds = "statefulset,pod,service,configmap,secret,poddisruptionbudget,serviceaccount,pvc";
@@ -56,5 +58,27 @@ fn replicas_go_up_and_down_and_the_primary_keeps_serving() {
     }
     let outcome = load.finish(&world, "cache", &[]);
     assert_eq!(outcome.lost, 0, "{outcome}");
+    world.end();
+}
+
+/// The story: a deletion in the foreground, as Argo CD makes them, took all pods of a protected
+/// cluster.
+#[test]
+fn a_protected_cluster_outlives_every_deletion_and_leaves_nothing_once_it_is_let_go() {
+    let Some(world) = World::new("protected") else { return };
+    world.create("cache", "shards: 1");
+    world.change("cache", json!({"deletionPolicy": "Protect"}));
+    let (before, load) = (kinds_left(&world), Load::start(&world, "cache", 1));
+    world.kubectl(&["delete", "rediscluster", "cache", "--cascade=foreground", "--wait=false"]);
+    world.wait("Kubernetes has deleted all that it would", PATIENCE, || {
+        let finalizers = world.object("cache")?["metadata"]["finalizers"].to_string();
+        (!finalizers.contains("foregroundDeletion")).then_some(())
+    });
+    assert_eq!(kinds_left(&world), before);
+    load.finish(&world, "cache", &[]).assert_unharmed();
+    world.edit("cache", json!({"deletionPolicy": "Delete"}));
+    world.wait("nothing is left", PATIENCE, || {
+        (kinds_left(&world).is_empty() && world.object("cache").is_none()).then_some(())
+    });
     world.end();
 }

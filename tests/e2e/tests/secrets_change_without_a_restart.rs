@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_e2e::secrets::{Authority, secret};
 use holdfast_e2e::world::run;
-use holdfast_e2e::{Load, World};
+use holdfast_e2e::{Load, World, program};
 
 /// The kubelet brings a changed Secret into a pod within its sync period and the age of its copy.
 const SECRET_PATIENCE: Duration = Duration::from_secs(240);
@@ -38,6 +38,8 @@ fn certificate_password_and_users_change_without_a_restart() {
     let old = ["-a", first.as_str()];
     assert_eq!(ask(&pods[0].ip, &old, &["SET", "k", "v"]), "OK");
     let load = Load::start(&world, "cache", 3);
+    let serial = || world.object("cache").unwrap()["status"]["certificate"]["serial"].clone();
+    let first_serial = serial();
 
     world.apply(&authority.secret("certificate", names.clone())).unwrap();
     world.apply(&secret("cache-default-user", &[("password", "marked-second")])).unwrap();
@@ -53,6 +55,12 @@ fn certificate_password_and_users_change_without_a_restart() {
             assert_eq!(ask(&pod.ip, &old, &["PING"]), "PONG", "{}", pod.name);
             (ask(&pod.ip, &new, &["PING"]) == "PONG").then_some(())
         });
+        // Some have the new password by now and some have not: replicas come back all the same.
+        let cut = ask(&pod.ip, &new, &["CLIENT", "KILL", "TYPE", "replica"]);
+        world.wait(&format!("{} has its replica again", pod.name), SECRET_PATIENCE, || {
+            let info = ask(&pod.ip, &new, &["INFO", "replication"]);
+            (cut == "0" || info.contains("state=online")).then_some(())
+        });
         world.wait(&format!("{} shows the new certificate", pod.name), SECRET_PATIENCE, || {
             let info = ask(&pod.ip, &new, &["INFO", "server"]);
             let revision = info.lines().find_map(|line| line.trim().strip_prefix("tls_revision:"));
@@ -65,6 +73,16 @@ fn certificate_password_and_users_change_without_a_restart() {
         let applied = conditions.iter().find(|found| found["type"] == "CredentialsApplied")?;
         (applied["status"] == "True" && applied["observedGeneration"] == 2).then_some(())
     });
+    world.wait("the status names the new certificate", SECRET_PATIENCE, || {
+        (serial() != first_serial).then_some(())
+    });
+    let verify = format!(
+        "REDISCLI_AUTH=marked-second {} verify --user default --tls --cacert {} --address {}:6380",
+        program("kubectl-holdfast"),
+        authority.file.path().display(),
+        format_args!("cache-0-0.cache-nodes.{}.svc.cluster.local", world.namespace),
+    );
+    println!("{}", run("sh", &["-c", &verify], None));
     let app = ["--user", "app", "--pass", "marked-app"];
     assert_eq!(ask(&pods[0].ip, &app, &["GET", "k"]), "v");
     assert!(ask(&pods[0].ip, &app, &["SET", "k", "w"]).starts_with("NOPERM"));

@@ -26,6 +26,7 @@ fn images_roll_forward_and_back_under_load() {
         gaps.extend(outcome.longest_gaps);
     }
     println!("an update: {}", summary(&times));
+    // Of sixty, the 99th percentile is the longest.
     println!("a shard without writes: {}", summary(&gaps));
     println!("beyond the control: {}", summary(&beyond));
     world.end();

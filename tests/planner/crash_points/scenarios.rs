@@ -252,4 +252,17 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         },
         then: &[(0, |world| world.deleting = true)],
     },
+    Scenario {
+        name: "protect",
+        before: two_shards,
+        then: &[(0, |world| wish(world, "deletionPolicy", json!("Protect")))],
+    },
+    Scenario {
+        name: "delete what is protected, and let it go",
+        before: || json!({"shards": 2, "deletionPolicy": "Protect"}),
+        then: &[
+            (0, World::delete_in_the_foreground),
+            (2, |world| wish(world, "deletionPolicy", json!("Delete"))),
+        ],
+    },
 ];

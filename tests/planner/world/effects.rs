@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use holdfast::plan::{Address, FailoverMode, Proof, Step};
-use holdfast::resources::{Kind, Object, SecretPurpose};
+use holdfast::resources::{Kind, Object, SecretPurpose, owners, secret};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::nodes::{Job, Node};
 use super::{Set, World};
@@ -17,7 +17,7 @@ impl World {
         match step {
             Step::Record(carried) => self.carried = carried.clone(),
             Step::AddFinalizer => self.has_finalizer = true,
-            Step::RemoveFinalizer => self.has_finalizer = false,
+            Step::RemoveFinalizer => self.remove_finalizer(),
             Step::Annotate { name, value: Some(value) } => {
                 self.annotations.insert((*name).to_owned(), value.clone());
             }
@@ -26,6 +26,15 @@ impl World {
             }
             Step::Apply(object) => self.apply(object),
             Step::CreateSecret(purpose) => self.create_secret(*purpose),
+            Step::SetOwner { kind: Kind::StatefulSet, name, is_owned, .. } => {
+                self.sets.get_mut(name).ok_or("no such set")?.has_owner = *is_owned;
+            }
+            Step::SetOwner { kind, name, is_owned, .. } => {
+                let owners =
+                    is_owned.then(|| owners("cache", &self.object().metadata.uid.unwrap()));
+                let live = self.objects.get_mut(&(*kind, name.clone())).ok_or("no such object")?;
+                live["metadata"]["ownerReferences"] = json!(owners);
+            }
             Step::DeleteObject { kind, name, .. } => {
                 self.objects.remove(&(*kind, name.clone()));
             }
@@ -139,7 +148,9 @@ impl World {
             template: Rc::default(),
             volume_size: size.clone(),
             deleting: false,
+            has_owner: false,
         });
+        set.has_owner = object.manifest["metadata"]["ownerReferences"].is_array();
         if set.volume_size != size {
             let text =
                 format!("{} has volumes of {} and cannot get others", object.name, set.volume_size);
@@ -151,9 +162,19 @@ impl World {
         labels["holdfast.dev/revision"].as_str().unwrap().clone_into(&mut set.revision);
     }
 
+    fn remove_finalizer(&mut self) {
+        self.has_finalizer = false;
+        let is_free = |live: &Value| !live["metadata"]["ownerReferences"].is_array();
+        let mut sets = self.sets.values();
+        if self.deleting && (sets.any(|set| !set.has_owner) || self.objects.values().any(is_free)) {
+            self.violations.push("the object went and left something behind".into());
+        }
+    }
+
     fn create_secret(&mut self, purpose: SecretPurpose) {
         let key = (Kind::Secret, purpose.secret_name("cache"));
-        self.objects.entry(key).or_insert(json!({"key": purpose.key()}));
+        let metadata = &secret(&self.cluster(), purpose, "").manifest["metadata"];
+        self.objects.entry(key).or_insert(json!({"key": purpose.key(), "metadata": metadata}));
     }
 
     /// Keys that only this node holds and that no volume keeps.

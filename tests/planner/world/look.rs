@@ -12,6 +12,15 @@ use holdfast_wire::state::{
 
 use super::World;
 
+/// As a node answers its readiness probe.
+fn is_ready(state: &NodeState) -> bool {
+    let is_followed = || state.peers.iter().any(|peer| peer.primary_id == state.node_id);
+    match state.role {
+        NodeRole::Replica => state.link_up,
+        NodeRole::Primary => !state.slots.is_empty() || is_followed(),
+    }
+}
+
 impl World {
     pub(crate) fn observe(&mut self) -> Observed {
         self.note_ranges();
@@ -92,6 +101,7 @@ impl World {
             },
         };
         let options = pod.template["metadata"]["annotations"][ANNOTATION_OPTIONS].as_str();
+        let limit = &pod.template["spec"]["containers"][0]["resources"]["limits"]["memory"];
         PodFact {
             name: name.to_owned(),
             shard: pod.shard,
@@ -102,10 +112,11 @@ impl World {
             machine_ip: format!("ip-of-{}", pod.machine),
             zone: self.zones.get(&pod.machine).cloned().unwrap_or_default(),
             options: options.map(|text| serde_json::from_str(text).unwrap()).unwrap_or_default(),
+            memory_limit_bytes: limit.as_str().and_then(quantity::bytes),
             revision: pod.revision.clone(),
             role_label: pod.role_label.clone(),
             deleting: pod.deleting,
-            ready: matches!(view, NodeView::Answered { .. }) && !pod.is_held_up,
+            ready: view.state().is_some_and(is_ready) && !pod.is_held_up,
             is_held_up: pod.is_held_up,
             created_at_ms: pod.created_at_ms,
             container: pod.container.clone(),
@@ -226,6 +237,7 @@ impl World {
             revision: set.revision.clone(),
             volume_size: set.volume_size.clone(),
             deleting: set.deleting,
+            has_owner: set.has_owner,
         });
         facts.collect()
     }
@@ -260,6 +272,7 @@ impl World {
                 .as_str()
                 .unwrap_or_default()
                 .to_owned(),
+            has_owner: live["metadata"]["ownerReferences"].is_array(),
             keys: match kind {
                 Kind::Secret => vec![live["key"].as_str().unwrap_or_default().to_owned()],
                 _ => Vec::new(),
