@@ -34,6 +34,9 @@ const VALUES: usize = 20_000;
 const WARM_UP: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// The longest that a killed primary's last writes may have been on their way to its replica.
+const WINDOW: Duration = Duration::from_millis(100);
+
 /// Where a move is when somebody dies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Stage {
@@ -97,8 +100,10 @@ pub fn run(cluster: &mut Cluster) -> Result<(), Failure> {
                     verdict.lost,
                     verdict.lost_span,
                 );
-                if verdict.wrong > 0 {
-                    return Err(format!("{} writes stand there wrongly", verdict.wrong).into());
+                if verdict.wrong > 0 || verdict.lost_span > WINDOW {
+                    return Err(
+                        format!("writes stand there wrongly or are lost: {verdict:?}").into()
+                    );
                 }
             }
         }
@@ -217,7 +222,7 @@ fn begin(cluster: &Cluster, stage: Stage, source: usize, target: usize) -> Resul
     wait("the stage", || Ok(told()? > before))
 }
 
-/// Every key is at the owner, and nowhere else.
+/// Every key is at the owner and its replica, and nowhere else.
 fn check(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
     let mut client = Client::open(beside(owner.ip), owner.address(), PATIENCE)?;
@@ -233,11 +238,17 @@ fn check(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
     }
     // The source deletes what it gave away in slices.
     wait("each key to be there once", || {
-        let mut all = 0;
+        let mut all = [0; 2];
         for shard in 0..SHARDS {
-            let server = cluster.servers.get(cluster.roles(shard)?.0).ok_or("no such server")?;
-            all += text(&server.ask("DBSIZE")?).parse::<usize>()?;
+            for (sum, n) in all.iter_mut().zip(<[usize; 2]>::from(cluster.roles(shard)?)) {
+                let server = cluster.servers.get(n).ok_or("no such server")?;
+                // DBSIZE passes them by.
+                if server.has_strays()? {
+                    return Ok(false);
+                }
+                *sum += text(&server.ask("DBSIZE")?).parse::<usize>()?;
+            }
         }
-        Ok(all == keys.len())
+        Ok(all == [keys.len(); 2])
     })
 }

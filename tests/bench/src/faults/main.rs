@@ -70,6 +70,9 @@ struct Args {
     /// are episodes. Only Valkey 9 has the command as well.
     #[arg(long)]
     moving: bool,
+    /// Among what moves is a hash of so many fields of 100 bytes.
+    #[arg(long, default_value_t = 0, requires = "moving")]
+    large: usize,
     /// Instead of faults: slots move, and at each stage of that the source, the target or both are
     /// killed. Ours only.
     #[arg(long)]
@@ -151,7 +154,7 @@ fn run() -> Result<ExitCode, Failure> {
     for (program, episodes) in &programs {
         match args.nodes {
             Some(count) => many::run(program, count)?,
-            None if args.moving => move_slots(program, *episodes)?,
+            None if args.moving => move_slots(program, *episodes, args.large)?,
             None => suffer(&args, [program, program], *episodes, &mut report)?,
         }
     }
@@ -159,10 +162,10 @@ fn run() -> Result<ExitCode, Failure> {
 }
 
 /// Half of a primary's slots go there and back again.
-fn move_slots(program: &Rc<Program>, moves: usize) -> Result<(), Failure> {
+fn move_slots(program: &Rc<Program>, moves: usize, fields: usize) -> Result<(), Failure> {
     println!("{}: {}", program.name, program.version()?);
     let cluster = Cluster::form(program)?;
-    moving::fill(&cluster)?;
+    moving::fill(&cluster, fields)?;
     let moves = (0..moves).map(|number| moving::run(&cluster, number));
     moving::show(&program.name, &moves.collect::<Result<Vec<_>, _>>()?);
     Ok(())

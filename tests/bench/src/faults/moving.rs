@@ -141,15 +141,20 @@ impl Pusher {
     }
 }
 
-/// Writes the values that make the move long enough to be measured.
-pub fn fill(cluster: &Cluster) -> Result<(), Failure> {
+/// Writes the values that make the move long enough to be measured, and a hash of so many fields.
+pub fn fill(cluster: &Cluster, fields: usize) -> Result<(), Failure> {
     let (primary, _) = cluster.roles(0)?;
     let address = cluster.servers.get(primary).ok_or("no such server")?.address();
     let mut client = Client::open(Ipv4Addr::new(127, 0, 0, 9), address, PATIENCE)?;
     let value = "v".repeat(VALUE_BYTES);
-    for part in names(0..MOVING, VALUES).chunks(1000) {
-        let sets = part.iter().flat_map(|key| request::encode(&["SET", key, &value]));
-        client.say(&sets.collect::<Vec<u8>>())?;
+    let names = names(0..MOVING, VALUES);
+    let large = format!("{{{}}}:large", names.first().ok_or("no name")?);
+    let sets = names.iter().map(|key| request::encode(&["SET", key, &value]));
+    let fields = (0..fields).map(|n| request::encode(&["HSET", &large, &n.to_string(), &value]));
+    let mut requests = sets.chain(fields).peekable();
+    while requests.peek().is_some() {
+        let part: Vec<Vec<u8>> = requests.by_ref().take(1000).collect();
+        client.say(&part.concat())?;
         for _ in part {
             client.hear()?;
         }

@@ -176,6 +176,11 @@ impl Server {
         self.child.as_ref().map(Child::id)
     }
 
+    /// Whether its nodes.conf says that it has keys of other nodes' slots.
+    pub fn has_strays(&self) -> Result<bool, Failure> {
+        Ok(std::fs::read_to_string(self.dir.join("nodes.conf"))?.contains("strays"))
+    }
+
     /// Its log.
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
