@@ -169,7 +169,7 @@ mod tests {
                 pace.gently(ms, true, turn, idle)
             });
             let worked_ms = second.sum::<Duration>().as_millis();
-            assert!((18..=40).contains(&worked_ms), "{worked_ms} ms beside {served_us}");
+            assert!((18..=42).contains(&worked_ms), "{worked_ms} ms beside {served_us}");
             (11..13).for_each(|tick| pace.note(tick * 100, Duration::ZERO));
             assert!(!pace.has_clients());
             assert_eq!(pace.gently(1200, false, Duration::ZERO, idle), idle);

@@ -76,9 +76,7 @@ impl Bus {
         if let Some(end) = ready.hand_over {
             self.tell_core(FromBus::HandOver(end));
         }
-        for answer in ready.answers {
-            self.answer_when_durable(answer);
-        }
+        ready.answers.into_iter().for_each(|answer| self.answer_when_durable(answer));
         self.view_is_old |= !ready.is_sign_only;
     }
 
