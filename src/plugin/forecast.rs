@@ -17,6 +17,8 @@ use crate::validate::{Defaults, InvalidSpec, ValidatedCluster, sift};
 
 /// What a source gives in a second while clients write, in bytes; see docs/measurements.md.
 const BYTES_A_SECOND: u64 = 20 << 20;
+/// The same where it may use two processors at most (ADR 29).
+const GENTLE_BYTES_A_SECOND: u64 = 5 << 20;
 
 /// What would happen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -72,9 +74,6 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
     let now = (cluster.spec.shards, cluster.spec.replicas_per_shard);
     let is_replaced = revision_of(cluster) != revision_of(&next);
     let at_once = sources.min(u64::from(spec.rebalance.max_concurrent)).max(1);
-    let limit = spec.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
-    let limit = limit.and_then(|limit| quantity::bytes(&limit)).unwrap_or(u64::MAX);
-    let pace = BYTES_A_SECOND.min(limit.max(1));
     Forecast {
         cluster: cluster.name_any(),
         shards: [now.0, then.0],
@@ -84,9 +83,18 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
         pods_to_replace: if is_replaced { pods((now.0.min(then.0), now.1.min(then.1))) } else { 0 },
         slots_to_move,
         bytes_to_move,
-        seconds: bytes_to_move.div_ceil(pace * at_once),
+        seconds: bytes_to_move.div_ceil(bytes_a_second(spec) * at_once),
         notes: [refusals(cluster, &next), notes(cluster, spec)].concat(),
     }
+}
+
+fn bytes_a_second(spec: &RedisClusterSpec) -> u64 {
+    let processors = spec.resources.limits.get("cpu").map(quantity::text_of);
+    let thousandths = processors.and_then(|limit| quantity::thousandths(&limit));
+    let is_gentle = thousandths.is_some_and(|thousandths| thousandths <= 2000);
+    let limit = spec.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
+    let limit = limit.and_then(|limit| quantity::bytes(&limit)).unwrap_or(u64::MAX);
+    limit.clamp(1, if is_gentle { GENTLE_BYTES_A_SECOND } else { BYTES_A_SECOND })
 }
 
 /// The operator's own image is not known here, and need not be: the status has pinned one.
@@ -194,6 +202,8 @@ mod tests {
     #[test]
     fn another_spec_tells_of_pods_that_are_replaced_and_of_data_that_do_not_fit() {
         let to = |spec| forecast(&three_shards(), serde_json::from_value(spec).unwrap());
+        let few = to(json!({"shards": 4, "resources": {"limits": {"cpu": 2}}}));
+        assert!(few.seconds > 3 * to(json!({"shards": 4})).seconds);
         assert_eq!(to(json!({"shards": 3, "config": {"timeout": 5}})).pods_to_replace, 0);
         let small = to(json!({"shards": 2, "resources": {"limits": {"memory": "8Gi"}}}));
         assert_eq!(small.pods_to_replace, 4);
