@@ -7,7 +7,9 @@
 
 use arbitrary::Arbitrary;
 use holdfast_cluster::{Config, Event, LinkId, Millis, Node};
-use holdfast_wire::bus::{decode, lease, light};
+use holdfast_wire::bus::{Body, Holdfast, decode, encode, lease, light, outcome};
+use holdfast_wire::id::{ClusterId, NodeId};
+use holdfast_wire::slot::SlotSet;
 use libfuzzer_sys::fuzz_target;
 
 /// This node, its replica, and another shard; the fifth is nobody.
@@ -46,6 +48,59 @@ struct Said {
     /// Ids in the body are hard to guess: one is put at this place.
     id_at: Option<(u8, u8)>,
     after_ms: u16,
+}
+
+const CLUSTER: &str = IDS[0];
+
+/// One of the frames that only our own kind knows, or else a published one.
+fn any_frame(said: &Said, now: Millis) -> Vec<u8> {
+    use lease::Step::{Ask, Grant, Here, Know, Release};
+    let id = |n: u8| IDS[usize::from(n) % IDS.len()].parse::<NodeId>().expect("an id");
+    let (sender, step) = (id(said.sender), usize::from(said.counts.0));
+    match said.kind % 16 {
+        12 => lease::encode(&lease::Lease {
+            sender,
+            step: [Ask, Grant, Here, Know, Release][step % 5],
+            asked_at_ms: now
+                .0
+                .wrapping_add_signed(i64::from(said.epochs.0 as i32) << (said.flags % 40)),
+            config_epoch: said.epochs.1.into(),
+            lease_ms: said.epochs.2,
+        }),
+        13 => outcome::encode(&outcome::Outcome {
+            sender,
+            step: [outcome::Step::Ask, outcome::Step::Void, outcome::Step::Open][step % 3],
+            number: said.epochs.0.into(),
+            owner: id(said.follows),
+            slots: SlotSet::from_ranges(&[(said.slots.0 % 16384, 16383)]),
+        }),
+        14 => {
+            let (channel, message) = (vec![said.follows], said.body.clone());
+            light::encode(&Body::Publish { channel, message, sharded: said.ours })
+        }
+        15 => with_cluster_id(said),
+        _ => frame(said),
+    }
+}
+
+/// A heartbeat that says which cluster it is of, this one as a rule: that makes a member.
+fn with_cluster_id(said: &Said) -> Vec<u8> {
+    let frame = frame(&Said {
+        kind: said.counts.0 % 3,
+        counts: (0, 0),
+        ours: true,
+        body: Vec::new(),
+        ..*said
+    });
+    let Ok(mut packet) = decode(&frame) else { return frame };
+    if let Body::Ping(beat) | Body::Pong(beat) | Body::Meet(beat) = &mut packet.body {
+        let bit = |n: u8| said.counts.1 >> n & 1 == 1;
+        let cluster = if bit(0) { Some(ClusterId::default()) } else { CLUSTER.parse().ok() };
+        let (lame, take_over, leases) = (bit(1), bit(2), !bit(3));
+        beat.extensions.holdfast =
+            Some(Holdfast { cluster, lame, take_over, leases, ..Holdfast::default() });
+    }
+    encode(&packet)
 }
 
 /// A frame by the published layout, not by our encoder.
@@ -95,8 +150,8 @@ struct World {
 }
 
 impl World {
-    fn new() -> Self {
-        let node = Node::new(Config::default(), Some(NODES_CONF), [7; 32]).expect("a sound file");
+    fn new(config: Config) -> Self {
+        let node = Node::new(config, Some(NODES_CONF), [7; 32]).expect("a sound file");
         let mut world =
             Self { node, now: Millis(1_700_000_000_000), links: Vec::new(), text: String::new() };
         world.tell(Event::Tick);
@@ -118,6 +173,7 @@ impl World {
             if let Some(send) = ready.send.last() {
                 let is_sound = lease::decode(&send.frame).is_ok()
                     || light::decode(&send.frame).is_ok()
+                    || outcome::decode(&send.frame).is_ok()
                     || decode(&send.frame).is_ok();
                 assert!(is_sound);
             }
@@ -140,14 +196,17 @@ impl World {
 }
 
 fuzz_target!(|packets: Vec<Said>| {
-    let mut world = World::new();
+    let has_id = packets.len() % 2 == 1;
+    let config =
+        Config { cluster_id: CLUSTER.parse().ok().filter(|_| has_id), ..Config::default() };
+    let mut world = World::new(config.clone());
     for said in packets.iter().take(24) {
         let link = world.links[usize::from(said.link) % world.links.len()];
         world.now = world.now.plus(u64::from(said.after_ms));
-        world.tell(Event::Packet { link, frame: frame(said) });
+        world.tell(Event::Packet { link, frame: any_frame(said, world.now) });
     }
     world.now = world.now.plus(60_000);
     world.tell(Event::Tick);
-    let again = Node::new(Config::default(), Some(&world.text), [8; 32]);
+    let again = Node::new(config, Some(&world.text), [8; 32]);
     assert_eq!(again.expect("it starts again").id(), world.node.id());
 });
