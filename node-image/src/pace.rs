@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(Pace::default().of(false, Duration::ZERO, idle), idle);
     }
 
-    /// The story: of ten moves under full load, three went at full speed and halved the writes.
+    /// The story: the faster a move under full load went, the fewer writes it left, down to half.
     #[test]
     fn gentle_work_never_takes_much_beside_clients_and_all_without_them() {
         let idle = Duration::from_micros(100);

@@ -4,6 +4,7 @@
 //! slot, no key and no migration, nobody believes otherwise, and every slot is served by a shard
 //! that stays. A volume goes when its pod has gone, by name and uid, where the policy says so; but
 //! none that is older than the object: a former cluster has left it, and it may hold all its data.
+//! A pod that cannot speak need not, if it never ran, or does not start and nobody knows its node.
 //! Not known here: how slots leave a shard (`slots.rs`).
 
 use super::adoption::is_left_out;

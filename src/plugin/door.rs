@@ -18,7 +18,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use crate::link::exchange;
 
 /// What a person says of the way in.
-#[derive(Args, Default)]
+#[derive(Args)]
 pub(super) struct Wish {
     /// The user to log in as; default: `default`.
     #[arg(long, requires = "address")]

@@ -104,11 +104,10 @@ fn parse(text: &str) -> (BTreeMap<String, Told>, BTreeSet<String>) {
 async fn ask(connection: &mut Visit, words: &[&str]) -> Result<String, String> {
     let mut cmd = redis::cmd(words.first().copied().unwrap_or_default());
     cmd.arg(words.get(1..).unwrap_or_default());
-    match connection.ask(&cmd).await {
-        Ok(Value::BulkString(text)) => Ok(String::from_utf8_lossy(&text).into_owned()),
-        Ok(Value::VerbatimString { text, .. }) => Ok(text),
-        Ok(other) => Err(format!("{words:?} was answered with {other:?}")),
-        Err(why) => Err(why),
+    match connection.ask(&cmd).await? {
+        Value::BulkString(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
+        Value::VerbatimString { text, .. } => Ok(text),
+        other => Err(format!("{words:?} was answered with {other:?}")),
     }
 }
 

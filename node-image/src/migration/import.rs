@@ -14,6 +14,8 @@
 //! clients are sent to the owner, and whoever counts or walks keys passes them by. They do not
 //! expire here either, since the source may yet prolong them.
 //!
+//! A FEED is answered with GENTLY instead of OK while clients here would feel the full speed.
+//!
 //! An attempt outlives its connection by seconds. When it ends without a claim under way, what came
 //! is deleted in slices, and *strays* in nodes.conf remembers it across a death. Whoever asks what
 //! became of the slots asks the cluster value: once it has said that they are not taken, it refuses
