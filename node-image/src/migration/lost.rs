@@ -33,6 +33,8 @@ const KEYS_FOR_ROOM: usize = 4;
 #[derive(Debug, Default)]
 pub struct Lost {
     slots: SlotSet,
+    /// The lowest of them: each turn and each eviction asks, and must not search all bits.
+    first: Option<Slot>,
     deleted: u64,
     pace: Pace,
     allowance: Allowance,
@@ -43,7 +45,7 @@ pub struct Lost {
 impl Lost {
     /// True when there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        self.slots.is_empty()
+        self.first.is_none()
     }
 
     /// The slots.
@@ -63,8 +65,14 @@ impl Lost {
         self.is_awaited = true;
     }
 
-    fn first(&self) -> Option<Slot> {
-        self.slots.iter().next()
+    fn add(&mut self, slots: &SlotSet) {
+        self.slots = self.slots.union(slots);
+        self.first = self.slots.iter().next();
+    }
+
+    fn remove(&mut self, slot: Slot) {
+        self.slots.remove(slot);
+        self.first = self.first.and_then(|first| self.slots.next_from(first));
     }
 }
 
@@ -80,7 +88,7 @@ pub(crate) fn lose(core: &mut Core, slots: &SlotSet) {
         }
     }
     let filled = slots.iter().filter(|slot| core.store.slot_len(*slot) > 0).collect();
-    core.migrations.lost.slots = core.migrations.lost.slots.union(&filled);
+    core.migrations.lost.add(&filled);
     super::hide(core);
 }
 
@@ -149,7 +157,7 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
     // Some go in every slice: who loses the processor just here would otherwise never get on.
     while !slice.is_zero()
         && !core.migrations.lost.allowance.is_spent()
-        && let Some(slot) = core.migrations.lost.first()
+        && let Some(slot) = core.migrations.lost.first
     {
         let bytes = delete_some(core, slot, KEYS_PER_LOOK);
         core.migrations.lost.allowance.spend(bytes);
@@ -161,16 +169,14 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
 
 /// Memory is short: some go at once, before any key that is served. False when there are none.
 pub(crate) fn make_room(core: &mut Core) -> bool {
-    // Asked for each key that is evicted: all bits are searched only once a deletion has begun.
-    core.migrations.lost.deleted > 0
-        && core.migrations.lost.first().map(|slot| delete_some(core, slot, KEYS_FOR_ROOM)).is_some()
+    core.migrations.lost.first.map(|slot| delete_some(core, slot, KEYS_FOR_ROOM)).is_some()
 }
 
 /// The node ends: what it leaves on disk is what it owns, if that is soon done. nodes.conf
 /// remembers the rest.
 pub(crate) fn finish(core: &mut Core) {
     let began = Instant::now();
-    while let Some(slot) = core.migrations.lost.first()
+    while let Some(slot) = core.migrations.lost.first
         && began.elapsed() < FINISH_BUDGET
     {
         delete_some(core, slot, KEYS_PER_LOOK);
@@ -189,17 +195,70 @@ fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
     if let Some(first) = keys.first() {
         core.record_own_effect(0, first, &words);
         core.end_unit();
+        // Save points count keys, and the effect has counted for one.
+        core.changes_since_save += keys.len() as u64 - 1;
     }
     let lost = &mut core.migrations.lost;
     lost.deleted += keys.len() as u64;
     if !keys.is_empty() {
         return keys.iter().map(|key| key.len() + ENTRY_BYTES).sum();
     }
-    lost.slots.remove(slot);
-    if lost.slots.is_empty() {
+    lost.remove(slot);
+    if lost.is_empty() {
         lost.is_awaited = false;
         let deleted = std::mem::take(&mut lost.deleted);
         tracing::warn!("Deleted {deleted} keys of slots that belong to other nodes now.");
     }
     0
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_store::store::Store;
+    use holdfast_store::{HashSeed, StoreConfig};
+
+    use super::*;
+    use crate::core::tests::{core, set};
+
+    const KEYS: usize = 100;
+
+    /// A core with keys in two slots, which has just heard that it has lost that of `{lost}`.
+    fn bereft() -> Core {
+        let mut core = core();
+        set(&mut core, "cluster-enabled", "yes");
+        core.store =
+            Store::new(StoreConfig { databases: 1, cluster: true, seed: HashSeed([0; 16]) });
+        for number in 0..KEYS {
+            for key in [format!("{{lost}}{number}"), format!("{{kept}}{number}")] {
+                core.apply_loaded(&[b"SET", key.as_bytes(), &[b'v'; 1000]]).unwrap();
+            }
+        }
+        lose(&mut core, &[key_slot(b"lost")].into_iter().collect());
+        core
+    }
+
+    /// The story: until the first slice, which a gentle pace puts off, they counted for nothing:
+    /// writes were refused, or keys that are served were evicted in their stead.
+    #[test]
+    fn lost_keys_make_room_before_their_first_slice_and_before_any_other_key() {
+        for policy in ["noeviction", "allkeys-random"] {
+            let mut core = bereft();
+            core.measure_memory();
+            let limit = core.counted_bytes() - KEYS * 1000 / 4;
+            set(&mut core, "maxmemory-policy", policy);
+            set(&mut core, "maxmemory", &limit.to_string());
+            assert!(!crate::eviction::is_short(&mut core), "{policy}");
+            assert!(core.store.slot_len(key_slot(b"lost")) < KEYS, "{policy}");
+            assert_eq!(core.store.slot_len(key_slot(b"kept")), KEYS, "{policy}");
+        }
+    }
+
+    #[test]
+    fn each_key_that_goes_counts_towards_a_save_point() {
+        let mut core = bereft();
+        let before = core.changes_since_save;
+        finish(&mut core);
+        assert!(core.migrations.lost.is_empty());
+        assert_eq!(core.changes_since_save - before, KEYS as u64);
+    }
 }

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_wire::slot::key_slot;
 
+use crate::client::text;
 use crate::migration::{PLAIN, check, job_state, wait_job, writer};
-use crate::nodes::{Cluster, until};
+use crate::nodes::{Cluster, Server, until};
 
 const KEYS: u64 = 2000;
 
@@ -29,6 +30,13 @@ fn order(cluster: &Cluster, from: usize, to: usize) {
 
 fn keys_at(cluster: &Cluster, node: usize) -> u64 {
     cluster.nodes[node].ask("CLUSTER COUNTKEYSINSLOT 3300").parse().unwrap()
+}
+
+/// A number of INFO.
+fn told(node: &Server, field: &str) -> u64 {
+    let info = node.ask("INFO");
+    let value = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    value.unwrap().parse().unwrap()
 }
 
 #[test]
@@ -73,6 +81,23 @@ fn a_stream_is_resumed_behind_what_has_run_and_not_at_all_behind_half_a_feed() {
 }
 
 #[test]
+fn a_target_with_few_processors_asks_for_a_gentle_pace_for_as_long_as_it_has_clients() {
+    let cluster = Cluster::create(3, 0, &[]);
+    let (source, target) = (cluster.nodes[0].id(), &cluster.nodes[2]);
+    let (mut link, mut client) = (target.open(), target.open());
+    assert_eq!(link.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {}", "a".repeat(40))), "OK");
+    let stream = "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n";
+    let mut feed = || text(&link.call(&["HOLDFAST", "FEED", stream]).unwrap());
+    let has_few = std::thread::available_parallelism().unwrap().get() <= 2;
+    until("its link is no client to it", || (feed() == "OK").then_some(()));
+    until("it has noticed its client", || {
+        assert_eq!(client.text("PING"), "PONG");
+        (feed() == if has_few { "GENTLY" } else { "OK" }).then_some(())
+    });
+    until("the client has fallen silent", || (feed() == "OK").then_some(()));
+}
+
+#[test]
 fn a_stream_that_was_abandoned_is_not_resumed() {
     let cluster = Cluster::create(3, 0, &[]);
     let (source, job) = (cluster.nodes[0].id(), "a".repeat(40));
@@ -108,7 +133,9 @@ fn left_behind() -> Cluster {
     until("all is sent", || source.log().contains("all keys are sent").then_some(()));
     assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 1"), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
-    until("the slots have left", || source.ask("GET b").starts_with("-MOVED").then_some(()));
+    let has_begun = || told(source, "rdb_changes_since_last_save") > KEYS;
+    until("the slots have left, and their first keys", || has_begun().then_some(()));
+    assert!(source.ask("GET b").starts_with("-MOVED"));
     cluster
 }
 
@@ -116,9 +143,7 @@ fn left_behind() -> Cluster {
 fn keys_that_have_left_make_room_at_once_when_memory_is_short() {
     let cluster = left_behind();
     let source = &cluster.nodes[0];
-    let memory = source.ask("INFO memory");
-    let used = memory.lines().find_map(|line| line.strip_prefix("used_memory:")).unwrap();
-    let limit = used.parse::<u64>().unwrap() - KEYS * 500;
+    let limit = told(source, "used_memory") - KEYS * 500;
     assert_eq!(source.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");
     assert_eq!(source.ask("SET bar 1"), "OK");
     assert_eq!(job_state(&cluster, 0).0, "running", "the others keep to the rate");
