@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_wire::id::NodeId;
-use holdfast_wire::state::NodeState;
+use holdfast_wire::state::{CertificateState, NodeState};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Carried, SecretKey};
@@ -60,12 +60,7 @@ pub type PasswordDigest = String;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateFact {
     /// It can be used as far as can be seen from here.
-    Readable {
-        /// Serial number, in hexadecimal digits.
-        serial: String,
-        /// Milliseconds since 1970 when it expires.
-        not_after_ms: i64,
-    },
+    Readable(CertificateState),
     /// It is not there or makes no sense.
     Unusable {
         /// Why, in a sentence.

@@ -21,8 +21,8 @@ type Exchange = (Vec<u8>, oneshot::Sender<RedisResult<Value>>);
 pub(crate) struct Connection(mpsc::UnboundedSender<Exchange>);
 
 impl Connection {
-    /// Connects, and logs in by the words of AUTH unless there are none. `when_over` is called when
-    /// the connection has ended, also where nobody asked anything.
+    /// Connects, and logs in by the words of AUTH. `when_over` is called when the connection has
+    /// ended, also where nobody asked anything.
     pub(crate) async fn open(
         address: impl ToSocketAddrs,
         login: &[&str],
@@ -36,9 +36,7 @@ impl Connection {
             when_over();
         });
         let connection = Self(sender);
-        if !login.is_empty() {
-            connection.ask(redis::cmd("AUTH").arg(login)).await?;
-        }
+        connection.ask(redis::cmd("AUTH").arg(login)).await?;
         Ok(connection)
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ::kube::Api;
 use futures::future::join_all;
+use holdfast_wire::state::CertificateState;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use x509_parser::pem::Pem;
@@ -126,10 +127,10 @@ fn certificate(data: &BTreeMap<String, ByteString>) -> CertificateFact {
         return unusable("tls.crt holds no certificate in PEM".to_owned());
     };
     match pem.parse_x509() {
-        Ok(found) => CertificateFact::Readable {
+        Ok(found) => CertificateFact::Readable(CertificateState {
             serial: format!("{:x}", found.tbs_certificate.serial),
             not_after_ms: found.validity().not_after.timestamp().saturating_mul(1000),
-        },
+        }),
         Err(error) => unusable(format!("tls.crt cannot be read: {error}")),
     }
 }
@@ -160,8 +161,8 @@ mod tests {
         let (pem, private) = (key.cert.pem(), key.signing_key.serialize_pem());
         let of = |entries: &[(&str, &str)]| SecretFacts::of(&secret(entries)).certificate.unwrap();
         let good = of(&[("tls.crt", &pem), ("tls.key", &private), ("ca.crt", &pem)]);
-        let CertificateFact::Readable { serial, not_after_ms } = good else { panic!("{good:?}") };
-        assert!(!serial.is_empty() && not_after_ms > 0);
+        let CertificateFact::Readable(read) = good else { panic!("{good:?}") };
+        assert!(!read.serial.is_empty() && read.not_after_ms > 0);
         let without = of(&[("tls.crt", &pem), ("tls.key", &private)]);
         assert_eq!(without, unusable("the Secret has no ca.crt".to_owned()));
         let nonsense = of(&[("tls.crt", "x"), ("tls.key", &private), ("ca.crt", &pem)]);

@@ -54,10 +54,7 @@ impl Facts<'_, '_> {
     pub(super) fn certificate(&self) -> Option<CertificateState> {
         let shown = self.topology.members.values().filter_map(|one| one.state.certificate.as_ref());
         match (shown.min_by_key(|shown| shown.not_after_ms), &self.observed.certificate) {
-            (Some(shown), _) => Some(shown.clone()),
-            (None, Some(CertificateFact::Readable { serial, not_after_ms })) => {
-                Some(CertificateState { serial: serial.clone(), not_after_ms: *not_after_ms })
-            }
+            (Some(told), _) | (None, Some(CertificateFact::Readable(told))) => Some(told.clone()),
             (None, _) => None,
         }
     }

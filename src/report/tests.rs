@@ -327,8 +327,8 @@ fn the_certificate_that_is_told_is_one_that_nodes_show() {
     let mut world = at_rest();
     world.object.spec.tls = serde_json::from_value(json!({"secretName": "tls"})).unwrap();
     let soon_ms = world.observed.at_ms + 1000;
-    let renewed = CertificateFact::Readable { serial: "2".into(), not_after_ms: 2 * soon_ms };
-    world.observed.certificate = Some(renewed);
+    let renewed = CertificateState { serial: "2".into(), not_after_ms: 2 * soon_ms };
+    world.observed.certificate = Some(CertificateFact::Readable(renewed));
     let told = |world: &World| {
         let status = world.report().status;
         (status.certificate.clone().unwrap().serial, condition(&status, "TLSReady").1)
