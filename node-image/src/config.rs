@@ -69,6 +69,8 @@ pub struct Config {
     pub renamed: Renamed,
     /// The file it was read from, absolute.
     pub path: Option<PathBuf>,
+    /// By which the nodes of one operator let each other in as `default` while its password changes.
+    pub peer_password: Option<String>,
 }
 
 impl Default for Config {
@@ -80,6 +82,7 @@ impl Default for Config {
             users: Vec::new(),
             renamed: Renamed::default(),
             path: None,
+            peer_password: None,
         };
         config.read_output_limits();
         config

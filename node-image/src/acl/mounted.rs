@@ -10,6 +10,9 @@
 //! ```
 //! A grace that is set to 0 ends all this at once: for a password that others have got hold of.
 //!
+//! A process that starts meanwhile knows the new one alone, and others may know only the former.
+//! A node that is refused shows the *peers' password* then, which is made from the control port's.
+//!
 //! Users from `users-file` are replaced one by one: who stays keeps its connections, who is gone
 //! loses them, and a line that makes no sense leaves its user as it was.
 //! Not known here: how Kubernetes mounts files, and what rules mean.
@@ -23,6 +26,7 @@ use std::time::Duration;
 use holdfast_wire::state::revision_of;
 
 use super::file::parse;
+use super::user::{hash, same_without_telling};
 use super::{DEFAULT, User, begins_with_all_channels, put, remove};
 use crate::config::file::{from_args, read_secret};
 use crate::config::{Config, Name, table};
@@ -87,6 +91,18 @@ impl Mounted {
     pub(super) fn has_made(&self, name: &[u8]) -> bool {
         self.users.contains(name)
     }
+}
+
+/// The peers' password for that of the control port, which does not follow from it.
+pub fn peer_password(control_password: &str) -> Option<String> {
+    (!control_password.is_empty()).then(|| hash(format!("peer {control_password}").as_bytes()))
+}
+
+/// The default user, for a node that names it and shows the peers' password.
+pub fn authenticate_peer(core: &Core, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
+    let (known, default) = (core.config.peer_password.as_ref()?, core.acl.default_user());
+    let is_right = same_without_telling(known.as_bytes(), password);
+    (is_right && name == DEFAULT && default.enabled).then(|| Arc::clone(default))
 }
 
 /// Reads `users-file` when the node starts.
@@ -213,7 +229,7 @@ pub fn on_change(core: &mut Core, change: Change) {
             }
             // What somebody has taken away must not come back.
             let default = Arc::clone(core.acl.default_user());
-            let is_good = |password: &str| default.lets_in(&super::user::hash(password.as_bytes()));
+            let is_good = |password: &str| default.lets_in(&hash(password.as_bytes()));
             core.acl.mounted.former.retain(|(kept, _)| is_good(kept));
             let was_good = !former.is_empty() && is_good(&former);
             configure(core, "requirepass", &password);

@@ -234,7 +234,7 @@ fn checked_hash(text: &[u8]) -> Result<String, RuleError> {
 }
 
 /// Compares two hashes of one length in a time that does not tell where they differ.
-fn same_without_telling(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn same_without_telling(one: &[u8], other: &[u8]) -> bool {
     let mut difference = one.len() ^ other.len();
     for (a, b) in one.iter().zip(other) {
         difference |= usize::from(a ^ b);

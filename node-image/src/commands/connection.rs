@@ -144,7 +144,8 @@ fn auth(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn authenticate(ctx: &mut Ctx<'_>, user: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let id = ctx.client;
-    let Some(user) = ctx.core.acl.authenticate(user, password) else {
+    let as_peer = || crate::acl::mounted::authenticate_peer(ctx.core, user, password);
+    let Some(user) = ctx.core.acl.authenticate(user, password).or_else(as_peer) else {
         ctx.core.shared.stats.auth_failures.add(1);
         let command = ctx.args.first().copied().unwrap_or_default().to_vec();
         crate::acl::log_refusal(ctx.core, id, "auth", "toplevel", command, user.to_vec());

@@ -317,5 +317,6 @@ pub(crate) fn credentials(shared: &Shared) -> Credentials {
     Credentials {
         user: user.as_bytes().to_vec(),
         password: (!password.is_empty()).then(|| password.as_bytes().to_vec()),
+        second: config.peer_password.clone().map(String::into_bytes),
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct Credentials {
     pub(crate) user: Vec<u8>,
     /// The password; without one no AUTH is sent.
     pub(crate) password: Option<Vec<u8>>,
+    /// The peers' password, for when that one is refused.
+    pub(crate) second: Option<Vec<u8>>,
 }
 
 /// Why the other side cannot be used.
@@ -139,7 +141,11 @@ impl Peer {
             words.push(&credentials.user);
         }
         words.push(password);
-        self.call(&words).map(drop)
+        match (self.call(&words), &credentials.second) {
+            (Err(PeerError::Refused(_)), Some(second)) => self.call(&[&b"AUTH"[..], second]),
+            (answer, _) => answer,
+        }
+        .map(drop)
     }
 
     /// Changes how long an answer is waited for.

@@ -25,6 +25,8 @@ pub(super) struct Greeting {
 pub(super) enum GreetingKind {
     Ping,
     Auth,
+    /// The second try, with the peers' password.
+    PeerAuth,
     /// A primary that does not understand may say so.
     Optional,
 }
@@ -76,8 +78,11 @@ pub(super) fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
                 return Err(format!("the primary answers PING by '{text}'"));
             }
         }
-        Some(GreetingKind::Auth) if line.starts_with(b"-") => {
-            return Err(format!("Unable to AUTH to MASTER: {text}"));
+        Some(kind @ (GreetingKind::Auth | GreetingKind::PeerAuth)) if line.starts_with(b"-") => {
+            let second = core.config.peer_password.as_ref().filter(|_| kind == GreetingKind::Auth);
+            let password = second.ok_or_else(|| format!("Unable to AUTH to MASTER: {text}"))?;
+            let request = encode(&["AUTH", password]);
+            left.push_front(Greeting { request, kind: GreetingKind::PeerAuth });
         }
         _ => {}
     }

@@ -15,6 +15,7 @@ mod long_moves;
 mod migration;
 mod next_life;
 mod nodes;
+mod passwords;
 mod pubsub;
 mod rolling;
 mod scan;

@@ -131,7 +131,7 @@ impl Server {
         until("the server answers PING", || {
             assert!(self.is_running(), "the server ended:\n{}", self.log());
             let answer = Connection::open(port).ok()?.text("PING");
-            (answer == "PONG").then_some(())
+            (answer == "PONG" || answer.starts_with("-NOAUTH")).then_some(())
         });
     }
 

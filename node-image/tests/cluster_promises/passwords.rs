@@ -1,0 +1,36 @@
+//! Nodes of which some have seen the default user's new password, and some have not.
+
+use crate::nodes::{PASSWORD, Server, until};
+
+/// The story: a pod that started after the Secret had changed knew the new password alone. For
+/// minutes it had no replica and no primary, and took no slots.
+#[test]
+fn nodes_that_have_no_password_in_common_replicate_and_move_slots() {
+    let root = tempfile::tempdir().unwrap();
+    let start = |password: &str| {
+        let file = root.path().join(password).display().to_string();
+        std::fs::write(&file, password).unwrap();
+        Server::node(root.path(), &["--requirepass-file", &file, "--masterauth-file", &file])
+    };
+    let [primary, replica, target] = ["former", "new", "newer"].map(start);
+    let order = |node: &Server, words: &str| node.control().text(words);
+    assert_eq!(order(&primary, "CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
+    for other in [&replica, &target] {
+        let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", other.port, other.bus_port);
+        assert_eq!(order(&primary, &meet), "OK");
+        until("they have met", || other.state().cluster_ok.then_some(()));
+    }
+    let mut client = primary.open();
+    assert_eq!(client.text("AUTH former"), "OK");
+    until("it serves", || (client.text("SET b 1") == "OK").then_some(()));
+
+    assert_eq!(order(&replica, &format!("CLUSTER REPLICATE {}", primary.state().node_id)), "OK");
+    until("the replica has the key", || (replica.state().keys == 1).then_some(()));
+    let away = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 4000 NODE {}", target.state().node_id);
+    assert_eq!(order(&primary, &away), "OK");
+    until("the target has it", || (target.state().keys == 1).then_some(()));
+
+    for password in ["new", PASSWORD] {
+        assert!(primary.ask(&format!("AUTH {password}")).starts_with("-WRONGPASS"));
+    }
+}
