@@ -34,9 +34,6 @@ const CONTROLLER: &str = "holdfast";
 /// How long the return of the Lease may take when the operator stops.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(3);
 
-/// How long lists are waited for that the operator can do without.
-const WELCOME_DEADLINE: Duration = Duration::from_secs(3);
-
 /// Whose clusters are kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Namespaces {
@@ -151,25 +148,8 @@ async fn lead(
         Namespaces::All => vec![None],
         Namespaces::These(names) => names.iter().map(|name| Some(name.as_str())).collect(),
     };
-    let mut lists = FirstLists::default();
-    for namespace in namespaces {
-        let started = start(client, namespace, &shelves, &wake, &mut watches);
-        lists.needed.extend(started.needed);
-        lists.welcome.extend(started.welcome);
-    }
-    for mut list in lists.needed {
-        // A watch that ends takes its sender with it; the operator then starts to lead anew.
-        if list.wait_for(|complete| *complete).await.is_err() {
-            return;
-        }
-    }
-    let welcome = async {
-        for list in &mut lists.welcome {
-            drop(list.wait_for(|complete| *complete).await);
-        }
-    };
-    // Whoever lacks a right hears of it when the operator tries to use it.
-    let _ = tokio::time::timeout(WELCOME_DEADLINE, welcome).await;
+    let watch = |namespace| start(client, namespace, &shelves, &wake, &mut watches);
+    let lists: Vec<FirstLists> = namespaces.into_iter().map(watch).collect();
     let world = Arc::new(World {
         client: client.clone(),
         shelves,
@@ -182,7 +162,7 @@ async fn lead(
         wake,
     });
     tokio::select! {
-        () = clusters::keep_all(&world, woken) => {}
+        () = clusters::keep_all(&world, &lists, woken) => {}
         _ = watches.join_next() => {
             tracing::error!("A watch has ended, which it never should; starting anew.");
         }

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use k8s_openapi::jiff::Timestamp;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinSet;
@@ -27,7 +28,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::act::Told;
 use crate::metrics::{ClusterLabels, ConditionLabels};
 use crate::observe::Memory;
-use crate::observe::watch::ClusterKey;
+use crate::observe::watch::{ClusterKey, FirstLists};
 use crate::plan::Plan;
 use crate::reconcile::{Pass, ReconcileError, reconcile};
 use crate::validate::fnv64;
@@ -58,7 +59,13 @@ const LOOKS_MAX: usize = 8;
 const RECENT: usize = 4;
 
 /// Keeps a task for each cluster that somebody wakes. Never ends by itself.
-pub(super) async fn keep_all(world: &Arc<World>, mut woken: mpsc::UnboundedReceiver<ClusterKey>) {
+///
+/// Each waits for the lists of its own namespace alone: another may be gone, with the right to ask.
+pub(super) async fn keep_all(
+    world: &Arc<World>,
+    lists: &[FirstLists],
+    mut woken: mpsc::UnboundedReceiver<ClusterKey>,
+) {
     let mut bells: BTreeMap<ClusterKey, Arc<Notify>> = BTreeMap::new();
     let (mut tasks, turns) = (JoinSet::new(), Arc::new(Turns::new()));
     loop {
@@ -67,10 +74,13 @@ pub(super) async fn keep_all(world: &Arc<World>, mut woken: mpsc::UnboundedRecei
                 let Some(key) = key else { return };
                 if let Some(bell) = bells.get(&key) {
                     bell.notify_one();
-                } else if world.shelves.clusters.get(&key, &key.name).is_some() {
+                } else if world.shelves.clusters.get(&key, &key.name).is_some()
+                    && let Some(lists) = lists.iter().find(|lists| lists.cover(&key))
+                {
                     let bell = Arc::new(Notify::new());
                     bells.insert(key.clone(), Arc::clone(&bell));
-                    tasks.spawn(keep(Arc::clone(world), key, bell, Arc::clone(&turns)));
+                    let kept = keep(Arc::clone(world), key, bell, Arc::clone(&turns));
+                    tasks.spawn(lists.clone().complete().then(|()| kept));
                 }
             }
             Some(ended) = tasks.join_next() => match ended {

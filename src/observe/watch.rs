@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
@@ -229,14 +230,38 @@ impl Shelves {
     }
 }
 
-/// What tells that first lists are complete.
-#[derive(Default)]
+/// How long lists are waited for that the operator can do without.
+const WELCOME_DEADLINE: Duration = Duration::from_secs(3);
+
+/// What tells that the first lists of one namespace, or of all, are complete.
+#[derive(Clone)]
 pub struct FirstLists {
+    namespace: Option<String>,
     /// Without these nothing may be concluded.
-    pub needed: Vec<watch::Receiver<bool>>,
+    needed: Vec<watch::Receiver<bool>>,
     /// These are worth a moment. A Role of an older chart may not allow them, and clusters are kept
     /// all the same.
-    pub welcome: Vec<watch::Receiver<bool>>,
+    welcome: Vec<watch::Receiver<bool>>,
+}
+
+impl FirstLists {
+    /// True when the objects of this cluster are in them.
+    pub fn cover(&self, key: &ClusterKey) -> bool {
+        self.namespace.as_ref().is_none_or(|namespace| *namespace == key.namespace)
+    }
+
+    /// Waits until conclusions may be drawn: for ever where a watch has ended before.
+    pub async fn complete(self) {
+        for mut list in self.needed {
+            if list.wait_for(|complete| *complete).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+        for mut list in self.welcome {
+            // Whoever lacks a right hears of it when the operator tries to use it.
+            drop(tokio::time::timeout(WELCOME_DEADLINE, list.wait_for(|complete| *complete)).await);
+        }
+    }
 }
 
 /// Starts all watches of one namespace, or of all. They end when the tasks in `tasks` are dropped.
@@ -258,7 +283,8 @@ pub fn start(
         watching.objects(tasks, |s| &s.budgets),
         watching.objects(tasks, |s| &s.volumes),
     ];
-    FirstLists { needed, welcome: vec![watching.objects(tasks, |s| &s.network_policies)] }
+    let welcome = vec![watching.objects(tasks, |s| &s.network_policies)];
+    FirstLists { namespace: namespace.map(str::to_owned), needed, welcome }
 }
 
 struct Watching<'a> {

@@ -41,6 +41,10 @@ const FAULTS: [Fault; 8] = [
     Fault::ReplyLost,
 ];
 
+/// The operator watches this namespace too, and is refused everything there: it was deleted, with
+/// its Role. The story: no cluster of any other namespace was looked at then.
+const GONE: &str = "gone";
+
 /// A watch that is spoiled brings so many events, each so late, and then is too old to go on.
 const SPOILED_WATCH: (usize, Duration) = (20, Duration::from_millis(50));
 
@@ -59,7 +63,9 @@ impl Relay {
         let body = body.collect().await.map_err(|_| "the operator is gone")?.to_bytes();
         let (uri, is_failing) = (head.uri.to_string(), self.is_failing.load(Relaxed));
         let mut fault = None;
-        if !uri.contains("/leases") {
+        if uri.contains(&format!("/namespaces/{GONE}/")) {
+            fault = Some(Fault::Refused(403));
+        } else if !uri.contains("/leases") {
             let is_write = head.method != Method::GET;
             let number = if is_write { &self.writes } else { &self.reads }.fetch_add(1, Relaxed);
             // Not each fourth, which could be the same step of every pass.
@@ -135,6 +141,7 @@ impl Operator {
         let mut command = Command::new(shipped().unwrap_or_else(|| crate::HOLDFAST.into()));
         command
             .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])
+            .args(["--watch-namespace", GONE, "--watch-namespace", "default"])
             .env_clear();
         command.env("KUBECONFIG", file).env("POD_NAME", "operator");
         command.stdout(Stdio::null()).kill_on_drop(true);
