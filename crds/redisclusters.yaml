@@ -201,8 +201,9 @@ spec:
                   nodeTimeoutMs:
                     default: 5000
                     description: |-
-                      Milliseconds of silence after which the nodes suspect a node by themselves; 500 to 120000.
-                      Default 5000.
+                      Milliseconds of silence after which the nodes suspect any node, and give a link up; 500 to
+                      120000. A primary is suspected much sooner, after the engine option `holdfast-silence-ms`
+                      (600): raise that one to make failovers wait. Default 5000.
                     format: int32
                     maximum: 120000.0
                     minimum: 500.0
@@ -1440,11 +1441,11 @@ spec:
                 properties:
                   maxLagBytes:
                     default: 1048576
-                    description: Bytes that a replica may lag behind when its primary hands over to it. Default 1048576.
-                    format: int64
-                    maximum: 1073741824.0
-                    minimum: 0.0
-                    type: integer
+                    description: |-
+                      Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi`; 0
+                      to `1Gi`. Default 1048576.
+                    pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
                   maxParallelShards:
                     default: 1
                     description: |-
@@ -1896,6 +1897,8 @@ spec:
         x-kubernetes-validations:
         - message: a cluster's name has at most 40 characters, since pods and services are named after it
           rule: size(self.metadata.name) <= 40
+        - message: a cluster's name begins with a letter and has no dots, since a Service is named after it
+          rule: self.metadata.name.matches('^[a-z][^.]*$')
         - fieldPath: .spec.storage.size
           message: volumes can grow but not shrink
           rule: '!has(self.spec.storage) || !has(oldSelf.spec.storage) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)'

@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::id::ClusterId;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use crate::api::quantity::{self, text_of};
+use crate::api::quantity::{self, Amount, text_of};
 use crate::api::{
     ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
     ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External, Failback, Image,
@@ -115,6 +114,8 @@ pub struct ValidatedCluster {
     pub budgets: bool,
     /// How pods of an outdated revision are replaced.
     pub update: Update,
+    /// Bytes that a replica may lag behind when its primary hands over to it.
+    pub max_lag_bytes: u64,
     /// What is asked for by the annotation `holdfast.dev/restart`; empty without one.
     pub restart: String,
     /// The revision for which primaries may hand over; `None` when nobody has to allow it.
@@ -243,7 +244,8 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
         pod_monitor: spec.monitoring.pod_monitor.clone(),
         pod_template: spec.pod_template.clone(),
         budgets: spec.pod_disruption_budget.enabled,
-        update: spec.update,
+        update: spec.update.clone(),
+        max_lag_bytes: max_lag_bytes(&spec.update, &mut faults),
         restart: annotation(object, ANNOTATION_RESTART),
         approved: (spec.update.primary == PrimaryUpdate::Supervised)
             .then(|| annotation(object, ANNOTATION_APPROVED)),
@@ -284,6 +286,15 @@ fn check_counts(spec: &RedisClusterSpec, faults: &mut Faults) {
     {
         faults.add("spec.storage.size", "must be a positive quantity such as 20Gi");
     }
+}
+
+fn max_lag_bytes(update: &Update, faults: &mut Faults) -> u64 {
+    let bytes = quantity::bytes(&text_of(&update.max_lag_bytes));
+    let bytes = bytes.filter(|bytes| *bytes <= 1 << 30);
+    if bytes.is_none() {
+        faults.add("spec.update.maxLagBytes", "must be a quantity from 0 to 1Gi");
+    }
+    bytes.unwrap_or_default()
 }
 
 fn migration_rate(spec: &RedisClusterSpec, faults: &mut Faults) -> Option<u64> {
@@ -341,7 +352,7 @@ fn resources(path: &str, wish: &Resources, faults: &mut Faults) -> [BTreeMap<Str
 
 fn amounts(
     path: &str,
-    wish: &BTreeMap<String, IntOrString>,
+    wish: &BTreeMap<String, Amount>,
     faults: &mut Faults,
 ) -> BTreeMap<String, String> {
     wish.iter()

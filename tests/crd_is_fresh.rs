@@ -48,14 +48,17 @@ fn every_rule_stands_in_the_definition_with_its_message() {
     }
 }
 
-#[test]
-fn every_sample_is_valid_and_has_no_unknown_field() {
-    let defaults = Defaults {
+fn defaults() -> Defaults {
+    Defaults {
         node_repository: "node".into(),
         node_tag: "1".into(),
         operator_namespace: None,
         has_dns: true,
-    };
+    }
+}
+
+#[test]
+fn every_sample_is_valid_and_has_no_unknown_field() {
     let schema = serde_json::to_value(crd()).unwrap();
     let schema = &schema["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let mut samples = 0;
@@ -67,12 +70,29 @@ fn every_sample_is_valid_and_has_no_unknown_field() {
         find_unknown(schema, &value, "", &mut unknown);
         assert!(unknown.is_empty(), "{}: {unknown:?}", path.display());
         let object: RedisCluster = serde_json::from_value(value).unwrap();
-        if let Err(faults) = validate(&object, &defaults) {
+        if let Err(faults) = validate(&object, &defaults()) {
             panic!("{}: {faults:?}", path.display());
         }
         samples += 1;
     }
     assert!(samples >= 3, "only {samples} samples");
+}
+
+/// The story: `maxLagBytes: 1Mi` was refused, and a plain number above 2 GiB made the whole object
+/// unreadable, so that nobody promoted a replica.
+#[test]
+fn bytes_may_be_written_as_a_quantity_or_as_a_number_of_any_size() {
+    for (small, large) in [("1Mi", "4Gi"), ("1048576", "4294967296")] {
+        let text = format!(
+            "{{apiVersion: holdfast.dev/v1alpha1, kind: RedisCluster, metadata: {{name: a}}, spec: \
+             {{shards: 1, maxMemory: {large}, storage: {{size: {large}}}, \
+             resources: {{limits: {{memory: {large}}}}}, update: {{maxLagBytes: {small}}}, \
+             rebalance: {{bandwidthPerSecond: {large}}}}}}}"
+        );
+        let cluster = validate(&serde_norway::from_str(&text).unwrap(), &defaults()).unwrap();
+        let read = [cluster.max_memory_bytes, cluster.memory_limit_bytes(), cluster.migration_rate];
+        assert_eq!((read, cluster.max_lag_bytes), ([Some(1 << 32); 3], 1 << 20));
+    }
 }
 
 fn find_unknown(

@@ -44,10 +44,6 @@ fn tidy(schema: &mut JSONSchemaProps) {
         tidy(items);
     }
     if let Some(JSONSchemaPropsOrBool::Schema(values)) = &mut schema.additional_properties {
-        // It says what an IntOrString is, to people who asked what an option is.
-        if values.x_kubernetes_int_or_string == Some(true) {
-            values.description = None;
-        }
         tidy(values);
     }
 }

@@ -1,12 +1,40 @@
 //! Kubernetes quantities: `500m`, `1.5`, `4Gi`, `2e3`.
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use std::borrow::Cow;
 
-/// A value that may be written as a number or as a text, as a text.
-pub(crate) fn text_of(value: &IntOrString) -> String {
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+
+/// A value that may be written as a number or as a text. Kubernetes' own `IntOrString` has 32 bits,
+/// too few for bytes, and its API server takes 64.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(untagged, expecting = "expected a whole number or a text")]
+pub enum Amount {
+    /// `4294967296`.
+    Number(i64),
+    /// `4Gi`.
+    Text(String),
+}
+
+impl JsonSchema for Amount {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Amount".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"x-kubernetes-int-or-string": true})
+    }
+}
+
+/// An amount as a text.
+pub(crate) fn text_of(value: &Amount) -> String {
     match value {
-        IntOrString::Int(number) => number.to_string(),
-        IntOrString::String(text) => text.clone(),
+        Amount::Number(number) => number.to_string(),
+        Amount::Text(text) => text.clone(),
     }
 }
 

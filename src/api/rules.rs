@@ -45,6 +45,17 @@ pub const RULES: &[Rule] = &[
         holds: |new, _| new.metadata.name.as_deref().unwrap_or_default().chars().count() <= 40,
     },
     Rule {
+        scope: Scope::Object,
+        cel: "self.metadata.name.matches('^[a-z][^.]*$')",
+        message: "a cluster's name begins with a letter and has no dots, since a Service is named after it",
+        field_path: None,
+        path: "metadata.name",
+        holds: |new, _| {
+            let name = new.metadata.name.as_deref().unwrap_or_default();
+            name.starts_with(|first: char| first.is_ascii_lowercase()) && !name.contains('.')
+        },
+    },
+    Rule {
         scope: Scope::Spec,
         cel: "!has(self.persistence) || !has(self.persistence.mode) || \
               self.persistence.mode == 'none' || has(self.storage)",

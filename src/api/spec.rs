@@ -8,11 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::quantity::Amount;
 use super::status::RedisClusterStatus;
 
 mod access;
@@ -87,7 +87,7 @@ pub struct RedisClusterSpec {
     /// then be set), a number of bytes such as `3Gi`, or a percentage of the limit such as `60%`.
     /// Default: no limit of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_memory: Option<IntOrString>,
+    pub max_memory: Option<Amount>,
     /// A volume for each pod. Absent: the data lives and dies with the pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
@@ -100,7 +100,7 @@ pub struct RedisClusterSpec {
     /// one at a time (`status.config.pendingRestart`). Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
-    pub config: BTreeMap<String, IntOrString>,
+    pub config: BTreeMap<String, Amount>,
     /// Who may log in. Default: one user with a generated password.
     #[serde(default)]
     pub auth: Auth,
@@ -196,11 +196,11 @@ pub struct Resources {
     /// What is reserved, for example `cpu: "1"`, `memory: 4Gi`. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
-    pub requests: BTreeMap<String, IntOrString>,
+    pub requests: BTreeMap<String, Amount>,
     /// What may be used at most. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
-    pub limits: BTreeMap<String, IntOrString>,
+    pub limits: BTreeMap<String, Amount>,
 }
 
 /// How a Kubernetes quantity is written, as its API server demands it of a pod's resources.
@@ -250,7 +250,7 @@ fn yes() -> bool {
 }
 
 /// How pods of an outdated revision are replaced.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Update {
     /// `Supervised`: replicas are replaced by themselves, but a primary hands over only when the
@@ -258,10 +258,11 @@ pub struct Update {
     /// Default `Unsupervised`.
     #[serde(default)]
     pub primary: PrimaryUpdate,
-    /// Bytes that a replica may lag behind when its primary hands over to it. Default 1048576.
+    /// Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi`; 0
+    /// to `1Gi`. Default 1048576.
     #[serde(default = "one_mebibyte")]
-    #[schemars(range(min = 0, max = 1_073_741_824))]
-    pub max_lag_bytes: u64,
+    #[schemars(extend("pattern" = QUANTITY_PATTERN))]
+    pub max_lag_bytes: Amount,
     /// Shards of which a pod is replaced at the same time; 1 to 250. Primaries hand over one after
     /// the other in any case. Default 1.
     #[serde(default = "one")]
@@ -284,8 +285,8 @@ impl Default for Update {
     }
 }
 
-fn one_mebibyte() -> u64 {
-    1 << 20
+fn one_mebibyte() -> Amount {
+    Amount::Number(1 << 20)
 }
 
 /// Who decides that a primary hands over for an update.
@@ -330,7 +331,7 @@ pub struct Rebalance {
     /// within some two minutes, without a restart. Default: as many as the other side takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("pattern" = QUANTITY_PATTERN))]
-    pub bandwidth_per_second: Option<IntOrString>,
+    pub bandwidth_per_second: Option<Amount>,
 }
 
 impl Default for Rebalance {
@@ -362,8 +363,9 @@ fn two() -> u8 {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Failover {
-    /// Milliseconds of silence after which the nodes suspect a node by themselves; 500 to 120000.
-    /// Default 5000.
+    /// Milliseconds of silence after which the nodes suspect any node, and give a link up; 500 to
+    /// 120000. A primary is suspected much sooner, after the engine option `holdfast-silence-ms`
+    /// (600): raise that one to make failovers wait. Default 5000.
     #[serde(default = "five_thousand")]
     #[schemars(range(min = 500, max = 120_000))]
     pub node_timeout_ms: u32,

@@ -149,7 +149,7 @@ impl<'a> Context<'a> {
             Some((WaitingFor::Deletion, "its pod is on its way out"))
         } else if self.is_fenced(replica.pod) {
             Some((WaitingFor::Fenced, "it is fenced"))
-        } else if !replica.is_synced() || state.lag_bytes > self.cluster.update.max_lag_bytes {
+        } else if !replica.is_synced() || state.lag_bytes > self.cluster.max_lag_bytes {
             Some((WaitingFor::Sync, "it is not in sync"))
         } else if state.owes_file {
             // As a primary it would let writers wait, or refuse them.

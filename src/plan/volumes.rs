@@ -4,12 +4,10 @@
 //! keeps the size that it was made with; what it makes by that later is too small, and grows like
 //! the others (ADR 11). Not known here: what a volume is made of, and whether its class can grow.
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-
 use super::step::Step;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
-use crate::api::quantity::{self, text_of};
+use crate::api::quantity::{self, Amount, text_of};
 use crate::observed::StatefulSetFact;
 use crate::validate::ValidatedCluster;
 
@@ -52,6 +50,6 @@ pub(super) fn as_it_stands(
         return None;
     }
     let mut standing = cluster.clone();
-    standing.storage.as_mut()?.size = IntOrString::String(size.clone());
+    standing.storage.as_mut()?.size = Amount::Text(size.clone());
     Some(standing)
 }

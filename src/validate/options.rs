@@ -7,10 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-
 use super::Faults;
-use crate::api::quantity::text_of;
+use crate::api::quantity::{Amount, text_of};
 
 /// Engine options by their names in redis.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +83,7 @@ const AT_START: &[(&str, Form)] = &[
     ("tcp-backlog", Form::Number(1, INT_MAX)),
 ];
 
-pub(super) fn check(wish: &BTreeMap<String, IntOrString>, faults: &mut Faults) -> EngineOptions {
+pub(super) fn check(wish: &BTreeMap<String, Amount>, faults: &mut Faults) -> EngineOptions {
     let mut options = EngineOptions::default();
     for (name, value) in wish {
         let (path, value) = (format!("spec.config.{name}"), text_of(value));

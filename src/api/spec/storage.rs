@@ -2,11 +2,10 @@
 //!
 //! Not known here: how a node writes.
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::QUANTITY_PATTERN;
+use super::{Amount, QUANTITY_PATTERN};
 
 /// A volume for each pod.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
@@ -15,7 +14,7 @@ pub struct Storage {
     /// Size of each volume, for example `20Gi`. It may grow while the cluster is in use, where the
     /// StorageClass allows it.
     #[schemars(extend("pattern" = QUANTITY_PATTERN))]
-    pub size: IntOrString,
+    pub size: Amount,
     /// StorageClass. It cannot be changed. Default: the cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

@@ -24,9 +24,10 @@ fn bad_manifests_are_refused_with_the_name_of_the_field() {
         println!("{spec:?}: {}", refused.trim());
         assert!(refused.contains(field), "{spec:?} was refused without {field}: {refused}");
     }
-    let long = manifest(&"n".repeat(41), "shards: 3");
-    let refused = world.apply(&long).expect_err("a name of 41 characters");
-    assert!(refused.contains("40"), "{refused}");
+    for (name, told) in [(&*"n".repeat(41), "40"), ("my.cache", "dots"), ("1cache", "letter")] {
+        let refused = world.apply(&manifest(name, "shards: 3")).expect_err(name);
+        assert!(refused.contains(told), "{refused}");
+    }
     assert!(world.pods("bad").is_empty());
     world.end();
 }

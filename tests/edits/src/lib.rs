@@ -129,8 +129,9 @@ fn meant(name: &str) -> Value {
         "shards" => json!([3, 4]),
         "tag" => json!(["2", "missing"]),
         "digest" => json!([format!("sha256:{}", "0".repeat(64))]),
-        "size" | "bandwidthPerSecond" => json!(["2Gi", "512Mi", 0, -1]),
-        "maxMemory" => json!(["auto", "60%", "101%", 0]),
+        "size" | "bandwidthPerSecond" => json!(["2Gi", "512Mi", 0, -1, 1_u64 << 32]),
+        "maxLagBytes" => json!(["1Mi", "2Gi", 0, -1]),
+        "maxMemory" => json!(["auto", "60%", "101%", 0, 1_u64 << 31]),
         "requests" | "limits" => json!([{"cpu": 1}, {"memory": "8Gi"}, {"memory": "plenty"}]),
         "config" => json!([
             {"maxmemory-policy": "allkeys-lru"}, {"tcp-backlog": 1024}, {"maxclients": 0},
