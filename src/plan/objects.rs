@@ -29,9 +29,6 @@ pub(super) fn needs_finalizer(cluster: &ValidatedCluster) -> bool {
 
 pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     let observed = context.observed;
-    if observed.deleting {
-        return;
-    }
     let is_protected = context.cluster.deletion_policy == DeletionPolicy::Protect;
     // Nothing is without an owner unless the finalizer holds the object back.
     let changes = deletion::owner_changes(observed, !is_protected);
