@@ -23,8 +23,9 @@ use super::{Context, Plan};
 use crate::api::Failback;
 
 pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
-    // A shard may wait for its first slots for as long as a person likes.
-    let is_idle = |waiting: &Waiting| waiting.reason == WaitingFor::Rebalance;
+    // These may be waited for as long as a person likes.
+    let lasting = [WaitingFor::Rebalance, WaitingFor::ExternalAddress, WaitingFor::Protected];
+    let is_idle = |waiting: &Waiting| lasting.contains(&waiting.reason);
     // So may an add-on be missing.
     let is_aside = |step: &Step| matches!(step, Step::Apply(o) if o.kind.comes_with().is_some());
     let is_at_rest = plan.steps.iter().all(is_aside) && plan.waiting_on.iter().all(is_idle);
