@@ -83,6 +83,8 @@ pub struct StatefulSetFact {
     pub applied_hash: String,
     /// Label `holdfast.dev/revision` of the pod template.
     pub revision: String,
+    /// Kubernetes' own name for the whole template; empty while it has not caught up with an edit.
+    pub template: String,
     /// Size of the volumes in its template, as a Kubernetes quantity; empty without volumes.
     pub volume_size: String,
     /// It is being deleted, or will be, since the object that it belongs to is gone.
@@ -116,6 +118,9 @@ pub struct PodFact {
     pub memory_limit_bytes: Option<u64>,
     /// Label `holdfast.dev/revision`: what the pod was made from.
     pub revision: String,
+    /// Kubernetes' own name for the whole template that it was made from, which also has what no
+    /// running pod is replaced for; empty where there is none.
+    pub template: String,
     /// Label `holdfast.dev/role` as it stands; empty without one. Never believed, only kept right.
     pub role_label: String,
     /// It has a deletion timestamp.

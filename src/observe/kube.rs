@@ -33,6 +33,9 @@ use crate::world::World;
 /// Name of the node's container in its pod.
 const CONTAINER: &str = "node";
 
+/// The label by which a StatefulSet knows what a pod was made from.
+const LABEL_TEMPLATE: &str = "controller-revision-hash";
+
 /// The taint by which somebody vouches that a machine is off.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -57,6 +60,7 @@ pub(super) fn stateful_sets(
 fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact> {
     let spec = set.spec.as_ref()?;
     let template_labels = spec.template.metadata.as_ref().and_then(|m| m.labels.as_ref());
+    let status = set.status.as_ref().filter(|s| s.observed_generation == set.meta().generation);
     Some(StatefulSetFact {
         name: set.name_any(),
         shard: shard_of(set)?,
@@ -64,6 +68,7 @@ fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact>
         replicas: u16::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0),
         applied_hash: applied_hash(set),
         revision: template_labels.and_then(|l| l.get(LABEL_REVISION)).cloned().unwrap_or_default(),
+        template: status.and_then(|status| status.update_revision.clone()).unwrap_or_default(),
         volume_size: spec
             .volume_claim_templates
             .as_ref()
@@ -110,6 +115,7 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
         options: options.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
         memory_limit_bytes: memory_limit(pod).and_then(|limit| quantity::bytes(&limit.0)),
         revision: pod.labels().get(LABEL_REVISION).cloned().unwrap_or_default(),
+        template: pod.labels().get(LABEL_TEMPLATE).cloned().unwrap_or_default(),
         role_label: pod.labels().get(LABEL_ROLE).cloned().unwrap_or_default(),
         deleting: pod.metadata.deletion_timestamp.is_some(),
         ready: conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True"),

@@ -24,6 +24,9 @@ const OUTDATED: &str = "its revision is outdated";
 const CATCHING_UP_MS: u64 = 10_000;
 
 pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
+    let misplaced = context.observed.pods.iter().filter(|pod| waits_by_a_former_rule(context, pod));
+    let why = "it has found no machine by rules that have changed since";
+    plan.steps.extend(misplaced.map(|pod| delete(pod, why)));
     let (fenced, outdated): (Vec<_>, Vec<_>) = context
         .observed
         .pods
@@ -91,6 +94,16 @@ fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
         && context
             .stateful_set(shard)
             .is_some_and(|set| set.revision == context.revision && !set.deleting)
+}
+
+/// `scheduling.spread` is no part of the revision, since no running pod is replaced for it.
+fn waits_by_a_former_rule(context: &Context<'_>, pod: &PodFact) -> bool {
+    let template = context.stateful_set(pod.shard).map_or("", |set| &set.template);
+    pod.machine.is_empty()
+        && pod.revision == context.revision
+        && !(pod.deleting || context.is_fenced(pod))
+        && !(template.is_empty() || pod.template.is_empty())
+        && pod.template != template
 }
 
 fn cannot_start(pod: &PodFact) -> bool {

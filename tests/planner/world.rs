@@ -288,7 +288,10 @@ impl World {
                 self.volumes.insert(volume, (format!("volume-{number}"), None));
             }
             // No machine has that label.
-            let fits = set.template["spec"]["nodeSelector"]["nowhere"].is_null();
+            let is_wanted_nowhere = !set.template["spec"]["nodeSelector"]["nowhere"].is_null();
+            let apart = &set.template["spec"]["affinity"]["podAntiAffinity"];
+            let must_be_apart = apart["requiredDuringSchedulingIgnoredDuringExecution"].is_array();
+            let fits = !(is_wanted_nowhere || must_be_apart && ordinal >= self.machines);
             let machine = fits.then(|| format!("machine-{}", (shard + ordinal) % self.machines));
             let pod = Pod {
                 uid: format!("pod-{number}"),

@@ -26,6 +26,7 @@ fn pod(uid: &str, container: &str, state: Option<NodeState>) -> PodFact {
         memory_limit_bytes: None,
         machine_ip: "192.168.0.1".into(),
         revision: String::new(),
+        template: String::new(),
         role_label: String::new(),
         deleting: false,
         ready: true,

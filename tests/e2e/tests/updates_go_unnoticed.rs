@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 use holdfast_e2e::load::beside_control;
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::world::{PATIENCE, manifest};
 use holdfast_e2e::{Load, World, other_tag, rounds, summary};
 use serde_json::json;
 
@@ -46,5 +46,22 @@ fn a_bad_image_takes_one_replica_and_is_taken_back() {
     let untouched = world.pods("cache").into_iter().filter(|pod| before.contains(pod));
     assert_eq!(untouched.count(), 5);
     load.finish(&world, "cache", &[]).assert_unharmed();
+    world.end();
+}
+
+/// The story: the pod kept the rule that it was made with, and waited for ever.
+#[test]
+fn a_spread_that_cannot_be_had_is_taken_back() {
+    let Some(world) = World::new("crowded") else { return };
+    let spec = "shards: 1\nreplicasPerShard: 3\nscheduling: {spread: {node: Required}}";
+    world.apply(&manifest("cache", spec)).unwrap();
+    let running = world.wait("each of the three machines runs a pod", PATIENCE, || {
+        let (running, waiting): (Vec<_>, Vec<_>) =
+            world.pods("cache").into_iter().partition(|pod| pod.runs);
+        (running.len() == 3 && waiting.len() == 1).then_some(running)
+    });
+    world.change("cache", json!({"scheduling": {"spread": {"node": "Preferred"}}}));
+    let pods = world.pods("cache");
+    assert!(running.iter().all(|before| pods.iter().any(|pod| pod.uid == before.uid)));
     world.end();
 }

@@ -21,6 +21,12 @@ fn is_ready(state: &NodeState) -> bool {
     }
 }
 
+/// Tells templates apart by what their revision leaves out.
+fn name_of(template: &serde_json::Value) -> String {
+    let rules = template["spec"]["affinity"]["podAntiAffinity"].as_object().into_iter().flatten();
+    rules.fold("rules".to_owned(), |name, (rule, _)| name + rule)
+}
+
 impl World {
     pub(crate) fn observe(&mut self) -> Observed {
         self.note_ranges();
@@ -114,6 +120,7 @@ impl World {
             options: options.map(|text| serde_json::from_str(text).unwrap()).unwrap_or_default(),
             memory_limit_bytes: limit.as_str().and_then(quantity::bytes),
             revision: pod.revision.clone(),
+            template: name_of(&pod.template),
             role_label: pod.role_label.clone(),
             deleting: pod.deleting,
             ready: view.state().is_some_and(is_ready) && !pod.is_held_up,
@@ -235,6 +242,7 @@ impl World {
             replicas: set.replicas,
             applied_hash: set.hash.clone(),
             revision: set.revision.clone(),
+            template: name_of(&set.template),
             volume_size: set.volume_size.clone(),
             deleting: set.deleting,
             has_owner: set.has_owner,
