@@ -31,7 +31,9 @@ mod wished_primary;
 pub use step::{Address, FailoverMode, Proof, Step};
 pub use waiting::{Waiting, WaitingFor};
 
-pub(crate) use slots::{are_too_uneven, even_shares};
+#[cfg(feature = "client")]
+pub(crate) use slots::are_too_uneven;
+pub(crate) use slots::even_shares;
 pub(crate) use step::slots_text;
 
 use context::Context;

@@ -69,7 +69,7 @@ pub struct Config {
     pub renamed: Renamed,
     /// The file it was read from, absolute.
     pub path: Option<PathBuf>,
-    /// By which the nodes of one operator let each other in as `default` while its password changes.
+    /// By which nodes let each other in as `default` while its password changes.
     pub peer_password: Option<String>,
 }
 
