@@ -69,8 +69,8 @@ pub struct Config {
     pub renamed: Renamed,
     /// The file it was read from, absolute.
     pub path: Option<PathBuf>,
-    /// By which nodes let each other in as `default` while its password changes.
-    pub peer_password: Option<String>,
+    /// What the peers' password is made from (`acl/mounted.rs`).
+    pub peer_secret: Option<String>,
 }
 
 impl Default for Config {
@@ -82,7 +82,7 @@ impl Default for Config {
             users: Vec::new(),
             renamed: Renamed::default(),
             path: None,
-            peer_password: None,
+            peer_secret: None,
         };
         config.read_output_limits();
         config

@@ -24,9 +24,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_wire::state::revision_of;
+use ring::hmac;
 
 use super::file::parse;
-use super::user::{hash, same_without_telling};
+use super::user::{hash, hex, same_without_telling};
 use super::{DEFAULT, User, begins_with_all_channels, put, remove};
 use crate::config::file::{from_args, read_secret};
 use crate::config::{Config, Name, table};
@@ -36,6 +37,9 @@ use crate::shared::Shared;
 
 /// How often the files are looked at.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
+
+/// So often the peers' password changes: a stranger at a former primary's address is shown it too.
+const PEER_PERIOD_MS: i64 = 120_000;
 
 /// What a file says now.
 #[derive(Debug)]
@@ -93,15 +97,19 @@ impl Mounted {
     }
 }
 
-/// The peers' password for that of the control port, which does not follow from it.
-pub fn peer_password(control_password: &str) -> Option<String> {
-    (!control_password.is_empty()).then(|| hash(format!("peer {control_password}").as_bytes()))
+/// The peers' password at this time of day; `None` where the node has no secret to make it from.
+pub fn peer_password(config: &Config, now_ms: i64) -> Option<String> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, config.peer_secret.as_ref()?.as_bytes());
+    Some(hex(hmac::sign(&key, format!("peer {}", now_ms / PEER_PERIOD_MS).as_bytes()).as_ref()))
 }
 
-/// The default user, for a node that names it and shows the peers' password.
+/// The default user, for a node that names it and shows the peers' password. That of the period
+/// before and after is good too, since clocks differ.
 pub fn authenticate_peer(core: &Core, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
-    let (known, default) = (core.config.peer_password.as_ref()?, core.acl.default_user());
-    let is_right = same_without_telling(known.as_bytes(), password);
+    let times_ms = [-1, 0, 1].map(|periods| core.now_ms + periods * PEER_PERIOD_MS);
+    let mut good = times_ms.into_iter().filter_map(|at_ms| peer_password(&core.config, at_ms));
+    let is_right = good.any(|good| same_without_telling(good.as_bytes(), password));
+    let default = core.acl.default_user();
     (is_right && name == DEFAULT && default.enabled).then(|| Arc::clone(default))
 }
 
@@ -329,4 +337,26 @@ fn take_users(core: &mut Core, text: &str) {
 fn names(text: &str) -> BTreeSet<Vec<u8>> {
     let words = text.lines().filter_map(|line| line.split_ascii_whitespace().nth(1));
     words.map(|name| name.as_bytes().to_vec()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::tests::{NOW_MS, core};
+
+    #[test]
+    fn the_peers_password_is_good_for_some_minutes_and_for_the_default_user_alone() {
+        let mut core = core();
+        assert_eq!(peer_password(&core.config, NOW_MS), None);
+        let mut config = Config::clone(&core.config);
+        config.peer_secret = Some("secret".to_owned());
+        core.set_config(config);
+        let lets_in = |name: &[u8], made_ms| {
+            let password = peer_password(&core.config, made_ms).unwrap();
+            authenticate_peer(&core, name, password.as_bytes()).is_some()
+        };
+        let by_age = [-2, -1, 0, 1, 2].map(|age| lets_in(DEFAULT, NOW_MS - age * PEER_PERIOD_MS));
+        assert_eq!(by_age, [false, true, true, true, false]);
+        assert!(!lets_in(b"other", NOW_MS));
+    }
 }

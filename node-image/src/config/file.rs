@@ -14,7 +14,6 @@ use holdfast_wire::resp::request::{push_quoted, split_words};
 
 use super::table::{self, Name};
 use super::{Config, Directive, TABLE, as_text};
-use crate::acl::mounted;
 use crate::disk::durable;
 
 /// Directives that Redis 7 has no longer and still takes, since many files have them.
@@ -251,7 +250,7 @@ impl Reader {
         if pairs.iter().all(|(file, _)| !self.config.text(*file).is_empty()) {
             // Whoever opens the control port tells when this file cannot be read.
             let control = read_secret(Path::new(self.config.text(Name::ControlPasswordFile))).ok();
-            self.config.peer_password = control.as_deref().and_then(mounted::peer_password);
+            self.config.peer_secret = control.filter(|password| !password.is_empty());
         }
         Ok(())
     }

@@ -22,7 +22,9 @@ use super::jobs::{Job, JobState};
 use super::peer::{Credentials, Peer, PeerError};
 use super::transfer::Transfer;
 use super::{KeyOrder, contexts};
+use crate::acl::mounted::peer_password;
 use crate::bus::{Asker, FromBus, ToBus};
+use crate::clock::unix_ms;
 use crate::config::Name;
 use crate::messages::{Outbox, ToCore};
 use crate::shared::Shared;
@@ -317,6 +319,6 @@ pub(crate) fn credentials(shared: &Shared) -> Credentials {
     Credentials {
         user: user.as_bytes().to_vec(),
         password: (!password.is_empty()).then(|| password.as_bytes().to_vec()),
-        second: config.peer_password.clone().map(String::into_bytes),
+        second: peer_password(&config, unix_ms() as i64).map(String::into_bytes),
     }
 }

@@ -12,6 +12,7 @@ use super::history::StreamId;
 use super::link::{Stage, begin_stream, send};
 use super::receive::Receive;
 use super::{failover, feed};
+use crate::acl::mounted::peer_password;
 use crate::config::Name;
 use crate::core::Core;
 
@@ -79,9 +80,10 @@ pub(super) fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
             }
         }
         Some(kind @ (GreetingKind::Auth | GreetingKind::PeerAuth)) if line.starts_with(b"-") => {
-            let second = core.config.peer_password.as_ref().filter(|_| kind == GreetingKind::Auth);
+            let second = peer_password(&core.config, core.now_ms);
+            let second = second.filter(|_| kind == GreetingKind::Auth);
             let password = second.ok_or_else(|| format!("Unable to AUTH to MASTER: {text}"))?;
-            let request = encode(&["AUTH", password]);
+            let request = encode(&["AUTH", &password]);
             left.push_front(Greeting { request, kind: GreetingKind::PeerAuth });
         }
         _ => {}
