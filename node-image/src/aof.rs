@@ -451,6 +451,8 @@ fn close_unwished(core: &mut Core) {
 fn close(core: &mut Core) {
     if std::mem::take(&mut core.persistence.aof.open) {
         core.persistence.aof.misses_changes = core.is_cluster();
+        // The next write makes the file worthless, and by their file all copies switch together.
+        core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile);
         core.to_disk.send(ToDisk::Close);
         hold(core);
     }

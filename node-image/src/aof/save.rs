@@ -55,6 +55,8 @@ pub struct SaveState {
     last_try_ms: i64,
     last_took_s: i64,
     saves: u64,
+    /// Snapshots have just taken the place of the append-only file: the first is due at once.
+    pub(super) is_due: bool,
 }
 
 impl Default for SaveState {
@@ -67,6 +69,7 @@ impl Default for SaveState {
             last_try_ms: 0,
             last_took_s: -1,
             saves: 0,
+            is_due: false,
         }
     }
 }
@@ -277,12 +280,14 @@ pub(super) fn cron(core: &mut Core) {
     }
     let age_s = u64::try_from((core.now_ms - state.last_ms) / 1000).unwrap_or(0);
     let points = core.config.save_points();
+    let is_due = std::mem::take(&mut core.persistence.save.is_due) && !points.is_empty();
     let changes = core.changes_since_save;
     let is_reached = |(seconds, least): &&(u64, u64)| age_s >= *seconds && changes >= *least;
     match points.iter().find(is_reached).filter(|_| changes > 0) {
         Some((seconds, _)) => tracing::info!("{changes} changes in {seconds} seconds. Saving..."),
         // Nobody may write, so that no save point would ever be reached.
         None if refuses_write(core) => tracing::info!("The last snapshot failed. Saving..."),
+        None if is_due => tracing::info!("The append only file is not kept any more. Saving..."),
         None => return,
     }
     if let Err(error) = begin(core) {

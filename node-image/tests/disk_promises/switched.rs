@@ -77,6 +77,22 @@ fn a_snapshot_that_is_newer_than_the_file_is_what_the_next_start_begins_with() {
     until("it serves", || (server.ask("GET k") == "newest").then_some(()));
 }
 
+/// The story: until the first save point, up to an hour later, a crash left nothing at all.
+#[test]
+fn a_node_that_follows_its_file_saves_at_once_when_snapshots_take_over() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = one_node(root.path(), &["--appendonly", "yes", "--follow-config-file", "yes"]);
+    assert_eq!(server.ask("SET k old"), "OK");
+    let switch = ["CONFIG", "SET", "appendonly", "no", "save", "3600 1"];
+    assert_eq!(server.try_ask(&switch).unwrap(), "OK");
+    until("it has saved", || (server.info("rdb_changes_since_last_save") == "0").then_some(()));
+    assert_eq!(server.ask("SET other 1"), "OK");
+    server.kill();
+    server.add_args(&["--appendonly", "no"]);
+    server.restart();
+    until("it serves", || (server.ask("GET k") == "old").then_some(()));
+}
+
 /// A snapshot that was begun before the switch is older than the file, though it comes later.
 #[test]
 fn a_snapshot_that_is_older_than_the_file_takes_nothing_from_it() {
