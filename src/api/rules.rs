@@ -45,14 +45,16 @@ pub const RULES: &[Rule] = &[
         holds: |new, _| new.metadata.name.as_deref().unwrap_or_default().chars().count() <= 40,
     },
     Rule {
+        // Only what is new has no status: an object that exists must stay open to edits.
         scope: Scope::Object,
-        cel: "self.metadata.name.matches('^[a-z][^.]*$')",
+        cel: "has(self.status) || self.metadata.name.matches('^[a-z][^.]*$')",
         message: "a cluster's name begins with a letter and has no dots, since a Service is named after it",
         field_path: None,
         path: "metadata.name",
         holds: |new, _| {
             let name = new.metadata.name.as_deref().unwrap_or_default();
-            name.starts_with(|first: char| first.is_ascii_lowercase()) && !name.contains('.')
+            let begins_well = name.starts_with(|first: char| first.is_ascii_lowercase());
+            new.status.is_some() || begins_well && !name.contains('.')
         },
     },
     Rule {

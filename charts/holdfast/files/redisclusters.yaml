@@ -1898,7 +1898,7 @@ spec:
         - message: a cluster's name has at most 40 characters, since pods and services are named after it
           rule: size(self.metadata.name) <= 40
         - message: a cluster's name begins with a letter and has no dots, since a Service is named after it
-          rule: self.metadata.name.matches('^[a-z][^.]*$')
+          rule: has(self.status) || self.metadata.name.matches('^[a-z][^.]*$')
         - fieldPath: .spec.storage.size
           message: volumes can grow but not shrink
           rule: '!has(self.spec.storage) || !has(oldSelf.spec.storage) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)'

@@ -35,6 +35,8 @@ fn a_name_is_one_that_a_service_can_have() {
         let mut named = object(json!({"shards": 1}));
         named.metadata.name = Some(name.to_owned());
         assert_eq!(violated_rules(&named, None).count(), faults, "{name}");
+        named.status = Some(RedisClusterStatus::default());
+        assert_eq!(violated_rules(&named, None).count(), 0, "{name} exists, and cannot be renamed");
     }
 }
 
