@@ -259,12 +259,17 @@ impl Leadership {
     async fn renew(&self) -> Result<(), LeaseError> {
         let asked_at = self.started.elapsed();
         let mut lease = self.lease.lock().await;
-        let mut wished = lease.clone();
-        if let Some(spec) = wished.spec.as_mut() {
-            spec.renew_time = Some(MicroTime(Timestamp::now()));
-        }
-        *lease = match self.write(wished).await {
-            Err(LeaseError::Lost { .. }) => self.adopt_foreign_edit().await?,
+        let renewed = |mut lease: Lease| {
+            if let Some(spec) = lease.spec.as_mut() {
+                spec.renew_time = Some(MicroTime(Timestamp::now()));
+            }
+            lease
+        };
+        *lease = match self.write(renewed(lease.clone())).await {
+            // Only a write counts: others go by the last change, which may be long ago.
+            Err(LeaseError::Lost { .. }) => {
+                self.write(renewed(self.adopt_foreign_edit().await?)).await?
+            }
             other => other?,
         };
         let asked_at_ms = u64::try_from(asked_at.as_millis()).unwrap_or(u64::MAX);

@@ -224,6 +224,8 @@ async fn an_edit_by_hand_costs_nobody_the_lease() {
         held["metadata"]["labels"] = serde_json::json!({"by": "hand"});
     }
     leader.renew().await.unwrap();
-    leader.renew().await.unwrap();
+    let held = server.lease.lock().unwrap().clone().unwrap();
+    assert_ne!(held["metadata"]["resourceVersion"], "77", "others see no renewal");
+    assert_eq!(held["metadata"]["labels"]["by"], "hand");
     assert!(leader.is_valid());
 }
