@@ -242,7 +242,9 @@ async fn follow(
         if !matches!(status.phase.as_str(), "Blocked" | "Paused" | "Invalid") {
             moved_at = Instant::now();
         }
-        let why = if has_begun && moved_at.elapsed() >= BLOCKED_FOR {
+        let why = if cluster.spec.paused {
+            Some(format!("{name} is paused; the order is carried out after resume"))
+        } else if has_begun && moved_at.elapsed() >= BLOCKED_FOR {
             Some(format!("it does not go on by itself: {}", in_one_line(&status)))
         } else if !has_begun && began.elapsed() >= FIRST_WORD {
             Some("no operator has answered; is one running?".to_owned())
