@@ -105,6 +105,15 @@ tests:
       - eval_time: 8m
         expr: 'count(ALERTS{alertname="HoldfastReplicaWithoutPrimary",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]
+  - name: slots came back empty
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_slots_lost_total{namespace="shop",name="cache"}', values: "0x20 5461x40"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'count(ALERTS{alertname="HoldfastSlotsLost",alertstate="firing"})', exp_samples: []}
+      - eval_time: 7m
+        expr: 'count(ALERTS{alertname="HoldfastSlotsLost",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
   - name: clients are refused
     interval: 15s
     input_series:

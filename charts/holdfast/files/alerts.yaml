@@ -23,6 +23,12 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} waits for a person, since going on could lose data."
           description: The condition's message says what is to be decided.
+      - alert: HoldfastSlotsLost
+        expr: increase(holdfast_slots_lost_total[30m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} has handed out slots empty."
+          description: Every copy of their keys was gone, and dataLossPolicy is ReassignEmpty.
       - alert: HoldfastClusterDegraded
         expr: holdfast_condition{condition="Degraded"} == 1
         for: 10m
