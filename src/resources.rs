@@ -19,7 +19,7 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub use config_map::{configuration, max_memory_in};
+pub use config_map::{configuration, lacks_tls, max_memory_in};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
 pub use object::{Kind, Object, SecretPurpose, is_within};
 pub use pod::{GRACE_SECONDS, revision};
@@ -28,7 +28,7 @@ pub use service::nodes_name;
 pub use stateful_set::stateful_set;
 pub use users::{users, users_name, users_text};
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
@@ -63,11 +63,11 @@ fn client_ports(cluster: &ValidatedCluster) -> Vec<(&'static str, u16)> {
 }
 
 /// Everything but Secrets and StatefulSets, in the order in which it shall be applied: identity,
-/// network, configuration, budgets.
+/// network, configuration, budgets. `shards` tells how many pods each has.
 pub fn foundations(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,
-    shards: &BTreeSet<u16>,
+    shards: &BTreeMap<u16, u16>,
 ) -> Vec<Object> {
     let mut objects = vec![
         service_account::service_account(cluster),
@@ -78,9 +78,10 @@ pub fn foundations(
     objects.extend(certificate::certificate(cluster));
     objects.extend(pod_monitor::pod_monitor(cluster));
     objects.extend(network_policy::network_policy(cluster));
-    objects.extend(shards.iter().flat_map(|shard| external::of_shard(cluster, *shard)));
+    objects.extend(shards.keys().flat_map(|shard| external::of_shard(cluster, *shard)));
     if cluster.budgets {
-        objects.extend(shards.iter().map(|shard| pod_disruption_budget::of_shard(cluster, *shard)));
+        let budget = |(shard, pods)| pod_disruption_budget::of_shard(cluster, shard, pods);
+        objects.extend(shards.clone().into_iter().map(budget));
     }
     objects
 }

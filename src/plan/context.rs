@@ -59,7 +59,10 @@ impl<'a> Context<'a> {
         if !self.shards.contains(&shard) {
             return existing;
         }
-        existing.max(self.pods_per_shard()).max(self.pods_with_kept_volumes(shard))
+        // A shard that goes gets no more pods.
+        let goes = shard >= self.cluster.shards && existing > 0;
+        let wished = if goes { existing } else { self.pods_per_shard() };
+        existing.max(wished).max(self.pods_with_kept_volumes(shard))
     }
 
     /// Volumes of this shard that a former cluster has left: they are older than the object.

@@ -5,16 +5,16 @@
 //! Not known here: the number of pods that a shard may shrink to (`replicas.rs`), and when a
 //! StatefulSet may go (`scale.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::replicas::pods_wished;
 use super::step::Step;
 use super::{Context, Plan, deletion, memory, volumes};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretKey};
-use crate::observed::ObjectFact;
+use crate::observed::{CertificateFact, ObjectFact};
 use crate::resources::{
-    Kind, Object, SecretPurpose, foundations, is_within, pod_of_external, stateful_set, users,
-    users_name, users_text,
+    Kind, Object, SecretPurpose, foundations, is_within, lacks_tls, pod_of_external, stateful_set,
+    users, users_name, users_text,
 };
 use crate::validate::ValidatedCluster;
 
@@ -60,12 +60,14 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     {
         wait_for_secret(reference, "spec.auth.defaultUser", plan);
     }
-    let mut shards: BTreeSet<u16> = context.shards.clone();
-    shards.extend(observed.stateful_sets.iter().map(|set| set.shard));
+    let new_pods = context.pods_per_shard();
+    let mut shards: BTreeMap<u16, u16> = context.shards.iter().map(|s| (*s, new_pods)).collect();
+    shards.extend(observed.stateful_sets.iter().map(|set| (set.shard, set.replicas)));
+    let waits_for_tls = waits_for_certificate(context, plan);
     let held_back = memory::held_back(context.cluster, observed);
     let wished =
         foundations(held_back.as_ref().unwrap_or(context.cluster), context.cluster_id, &shards);
-    for object in &wished {
+    for object in wished.iter().filter(|object| !waits_for_tls || object.kind != Kind::ConfigMap) {
         let fact = observed
             .objects
             .iter()
@@ -76,9 +78,23 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     }
     apply_users(context, plan);
     prune(context, &wished, plan);
-    for shard in &context.shards {
+    for shard in context.shards.iter().filter(|_| !waits_for_tls) {
         apply_stateful_set(context, *shard, plan);
     }
+}
+
+/// True while a cluster that runs without TLS cannot get it. With the new configuration no node
+/// could start again, and with the new template no pod.
+fn waits_for_certificate(context: &Context<'_>, plan: &mut Plan) -> bool {
+    let Some(CertificateFact::Unusable { why }) = &context.observed.certificate else {
+        return false;
+    };
+    let is_plain = context.observed.objects.iter().any(|fact| lacks_tls(&fact.live));
+    if is_plain {
+        let message = format!("pods stay as they are until the certificate can be used: {why}");
+        plan.wait(super::WaitingFor::Secret, &context.cluster.name, message);
+    }
+    is_plain
 }
 
 /// The Secret with the users is made with the first of them, and stays: nodes that read it must

@@ -49,6 +49,11 @@ pub fn max_memory_in(live: &Value) -> Option<u64> {
     lines.find_map(|line| line.strip_prefix("maxmemory ")?.parse().ok())
 }
 
+/// True when an object is a cluster's ConfigMap, and has no port for TLS.
+pub fn lacks_tls(live: &Value) -> bool {
+    live["data"][KEY].as_str().is_some_and(|text| !text.contains("\ntls-port "))
+}
+
 fn line(text: &mut String, name: &str, value: &str) {
     // Writing into a string cannot fail.
     let _ = writeln!(text, "{name} {value}");

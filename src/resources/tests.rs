@@ -30,7 +30,7 @@ fn stateful_set_of(spec: Value) -> Value {
 fn the_same_wish_renders_the_same_bytes() {
     let spec = json!({"shards": 3, "storage": {"size": "1Gi"}});
     let (one, two) = (cluster(spec.clone()), cluster(spec));
-    let shards = BTreeSet::from([0, 1, 2]);
+    let shards = BTreeMap::from([(0, 2), (1, 2), (2, 2)]);
     let render = |cluster| foundations(cluster, one.new_cluster_id, &shards);
     assert_eq!(render(&one), render(&two));
     assert_eq!(revision(&one, one.new_cluster_id), revision(&two, two.new_cluster_id));
@@ -151,7 +151,7 @@ fn annotations_for_outer_services_reach_them_with_the_name_of_their_pod() {
     let cluster = cluster(json!({"shards": 1, "networking": {"external": {
         "type": "LoadBalancer", "annotations": {"dns": "{pod}.example.com", "internal": "true"},
     }}}));
-    let objects = foundations(&cluster, cluster.new_cluster_id, &BTreeSet::from([0]));
+    let objects = foundations(&cluster, cluster.new_cluster_id, &BTreeMap::from([(0, 2)]));
     let service = objects.iter().find(|object| object.name == "cache-0-1-external").unwrap();
     let annotations = &service.manifest["metadata"]["annotations"];
     assert_eq!(annotations["dns"], "cache-0-1.example.com");
@@ -189,7 +189,8 @@ fn selectors_match_their_pods() {
 #[test]
 fn everything_is_owned_by_the_object_so_that_it_goes_with_it() {
     let cluster = cluster(json!({"shards": 2}));
-    let mut objects = foundations(&cluster, cluster.new_cluster_id, &BTreeSet::from([0, 1]));
+    let mut objects =
+        foundations(&cluster, cluster.new_cluster_id, &BTreeMap::from([(0, 2), (1, 2)]));
     objects.push(stateful_set(&cluster, cluster.new_cluster_id, 0, 2));
     objects.push(secret(&cluster, SecretPurpose::Internal, "hidden"));
     for object in objects {
@@ -247,7 +248,7 @@ fn users_are_rendered_with_digests_and_not_without_them() {
 fn without_replicas_no_eviction_is_allowed() {
     let of = |spec: Value| {
         let cluster = cluster(spec);
-        pod_disruption_budget::of_shard(&cluster, 0).manifest["spec"]["maxUnavailable"].clone()
+        pod_disruption_budget::of_shard(&cluster, 0, 2).manifest["spec"]["maxUnavailable"].clone()
     };
     assert_eq!(of(json!({"shards": 1, "replicasPerShard": 0})), 0);
     assert_eq!(of(json!({"shards": 1, "replicasPerShard": 2})), 1);

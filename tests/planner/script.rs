@@ -121,6 +121,7 @@ fn perform(world: &mut World, command: &str) -> String {
             let (name, digest) = rest.split_once(' ').unwrap();
             world.passwords.insert(name.to_owned(), digest.to_owned());
         }
+        "certificate" => world.lacks_certificate = rest == "missing",
         "elections" => world.elections = rest == "on",
         "machines" => world.machines = rest.parse().unwrap(),
         "zones" => {
@@ -136,6 +137,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "delete" => world.deleting = true,
         "delete-in-the-foreground" => world.delete_in_the_foreground(),
         "maxmemory" => return format!("{:?}\n", world.objects.values().find_map(max_memory_in)),
+        "budgets" => return budgets(world),
         "show" => return show(world),
         "conditions" => return conditions(world),
         other => panic!("no such command: {other}"),
@@ -181,6 +183,13 @@ pub(crate) fn say(plan: &Plan) -> String {
         let _ = writeln!(text, "waiting  {:?} {waiting}", waiting.reason);
     }
     if text.is_empty() { "nothing to do, nothing to wait for\n".to_owned() } else { text }
+}
+
+fn budgets(world: &World) -> String {
+    let allowed = world.objects.iter().filter_map(|((_, name), live)| {
+        Some(format!("{name}: {} may be evicted\n", live["spec"]["maxUnavailable"].as_u64()?))
+    });
+    allowed.collect()
 }
 
 /// One line a pod: what its node is.

@@ -96,6 +96,8 @@ pub(crate) struct World {
     pub(crate) annotations: BTreeMap<String, String>,
     /// Secrets that users keep, all with a key `password`: name and digest.
     pub(crate) passwords: BTreeMap<String, String>,
+    /// The Secret that `spec.tls` names is not there.
+    pub(crate) lacks_certificate: bool,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) machines_gone: BTreeSet<String>,
     pub(crate) memory: Memory,
@@ -131,6 +133,7 @@ impl World {
             objects: BTreeMap::new(),
             annotations: BTreeMap::new(),
             passwords: BTreeMap::new(),
+            lacks_certificate: false,
             nodes: BTreeMap::new(),
             machines_gone: BTreeSet::new(),
             memory: Memory::default(),

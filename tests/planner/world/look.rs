@@ -52,7 +52,9 @@ impl World {
             volumes: self.volume_facts(),
             objects: self.object_facts(),
             passwords: self.password_facts(),
-            certificate: None,
+            certificate: self
+                .lacks_certificate
+                .then(|| CertificateFact::Unusable { why: "none".into() }),
             machines: self.machine_facts(),
         }
     }
