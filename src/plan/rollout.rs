@@ -25,7 +25,7 @@ const CATCHING_UP_MS: u64 = 10_000;
 
 pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
     let misplaced = context.observed.pods.iter().filter(|pod| waits_by_a_former_rule(context, pod));
-    let why = "it has found no machine by rules that have changed since";
+    let why = "a pod finds no machine, and this one has rules that have changed since";
     plan.steps.extend(misplaced.map(|pod| delete(pod, why)));
     let (fenced, outdated): (Vec<_>, Vec<_>) = context
         .observed
@@ -96,10 +96,15 @@ fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
             .is_some_and(|set| set.revision == context.revision && !set.deleting)
 }
 
-/// `scheduling.spread` is no part of the revision, since no running pod is replaced for it.
+/// `scheduling.spread` is no part of the revision, since no pod that serves is replaced for it. A
+/// pod's rule also keeps others off its machine, so at a cluster's birth those that run go too.
 fn waits_by_a_former_rule(context: &Context<'_>, pod: &PodFact) -> bool {
     let template = context.stateful_set(pod.shard).map_or("", |set| &set.template);
-    pod.machine.is_empty()
+    let waits = |other: &PodFact| other.shard == pod.shard && other.machine.is_empty();
+    let is_in_the_way = !context.observed.carried.formed
+        && context.member_at(pod.shard, pod.ordinal).is_some_and(Member::is_empty)
+        && context.observed.pods.iter().any(waits);
+    (pod.machine.is_empty() || is_in_the_way)
         && pod.revision == context.revision
         && !(pod.deleting || context.is_fenced(pod))
         && !(template.is_empty() || pod.template.is_empty())

@@ -122,6 +122,7 @@ fn perform(world: &mut World, command: &str) -> String {
             world.passwords.insert(name.to_owned(), digest.to_owned());
         }
         "certificate" => world.lacks_certificate = rest == "missing",
+        "keep-apart" => world.keeps_apart = true,
         "elections" => world.elections = rest == "on",
         "machines" => world.machines = rest.parse().unwrap(),
         "zones" => {

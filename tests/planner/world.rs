@@ -104,6 +104,8 @@ pub(crate) struct World {
     /// The nodes elect by themselves where they have a majority.
     pub(crate) elections: bool,
     pub(crate) machines: u16,
+    /// The scheduler obeys required anti-affinity, by which a wish may never come true.
+    pub(crate) keeps_apart: bool,
     /// The zone of each machine that has one.
     pub(crate) zones: BTreeMap<String, String>,
     /// Tag of the node image that the operator comes with.
@@ -139,6 +141,7 @@ impl World {
             memory: Memory::default(),
             elections: true,
             machines: 3,
+            keeps_apart: false,
             zones: BTreeMap::new(),
             operators_tag: "1".into(),
             lingering: Vec::new(),
@@ -292,8 +295,13 @@ impl World {
             }
             // No machine has that label.
             let is_wanted_nowhere = !set.template["spec"]["nodeSelector"]["nowhere"].is_null();
-            let apart = &set.template["spec"]["affinity"]["podAntiAffinity"];
-            let must_be_apart = apart["requiredDuringSchedulingIgnoredDuringExecution"].is_array();
+            let repels = |template: &Value| {
+                let rules = &template["spec"]["affinity"]["podAntiAffinity"];
+                rules["requiredDuringSchedulingIgnoredDuringExecution"].is_array()
+            };
+            let mut others = self.pods.values().filter(|pod| pod.shard == shard);
+            let must_be_apart = self.keeps_apart
+                && (repels(&set.template) || others.any(|pod| repels(&pod.template)));
             let fits = !(is_wanted_nowhere || must_be_apart && ordinal >= self.machines);
             let machine = fits.then(|| format!("machine-{}", (shard + ordinal) % self.machines));
             let pod = Pod {

@@ -49,19 +49,18 @@ fn a_bad_image_takes_one_replica_and_is_taken_back() {
     world.end();
 }
 
-/// The story: the pod kept the rule that it was made with, and waited for ever.
+/// The story: the pods kept the rule that they were made with, and the last one waited for ever.
 #[test]
 fn a_spread_that_cannot_be_had_is_taken_back() {
     let Some(world) = World::new("crowded") else { return };
     let spec = "shards: 1\nreplicasPerShard: 3\nscheduling: {spread: {node: Required}}";
     world.apply(&manifest("cache", spec)).unwrap();
-    let running = world.wait("each of the three machines runs a pod", PATIENCE, || {
+    world.wait("each of the three machines runs a pod", PATIENCE, || {
         let (running, waiting): (Vec<_>, Vec<_>) =
             world.pods("cache").into_iter().partition(|pod| pod.runs);
-        (running.len() == 3 && waiting.len() == 1).then_some(running)
+        (running.len() == 3 && waiting.len() == 1).then_some(())
     });
     world.change("cache", json!({"scheduling": {"spread": {"node": "Preferred"}}}));
-    let pods = world.pods("cache");
-    assert!(running.iter().all(|before| pods.iter().any(|pod| pod.uid == before.uid)));
+    assert_eq!(world.pods("cache").iter().filter(|pod| pod.ready).count(), 4);
     world.end();
 }
