@@ -389,7 +389,7 @@ pub fn watch_offset(core: &mut Core, offset: u64) {
 
 fn fingerprint(core: &Core) -> Fingerprint {
     let replication = &core.replication;
-    let copy_of = replication.held.copy().map(|copy| copy.reign);
+    let copy_of = replication.held.copy().filter(|_| !core.shutdown.has_closed()).map(|c| c.reign);
     (is_in_sync(core), copy_of, replication.feed.count_online())
 }
 
@@ -401,7 +401,9 @@ pub(crate) fn is_in_sync(core: &Core) -> bool {
 
 /// The copy that this node has of its shard's data.
 fn copy(core: &Core) -> Option<DataCopy> {
-    let copy = core.replication.held.copy().filter(|_| !crate::aof::is_condemning(core))?;
+    // A node that is all but gone must not be elected: its primary's files may hold more.
+    let is_void = crate::aof::is_condemning(core) || core.shutdown.has_closed();
+    let copy = core.replication.held.copy().filter(|_| !is_void)?;
     // What was found on the disk may be from another shard: this node had left it, and ended before
     // anything of its new one was saved.
     let is_from_here = copy.heard.is_some() || !core.is_cluster() || has_keys_of_primary(core);

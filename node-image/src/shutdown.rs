@@ -135,6 +135,11 @@ impl Shutdown {
         self.ordered.is_some() || !matches!(self.phase, Phase::Serving)
     }
 
+    /// True once the files get nothing more: what the node took from now on would be lost.
+    pub fn has_closed(&self) -> bool {
+        matches!(self.phase, Phase::Draining { .. } | Phase::Flushing { .. })
+    }
+
     /// Clients that wait for the end.
     pub fn asked(&self) -> usize {
         self.asked.len()
@@ -360,7 +365,9 @@ fn flush(core: &mut Core) {
         }
         tracing::error!("Error trying to save the DB: {error}");
     }
-    core.pauses.set_cluster(Some(i64::MAX));
+    core.pauses.stop_for_good();
+    // Else it could catch up, be handed over to, and come back as the primary with a shorter file.
+    replication::link::drop_link(core);
     core.shutdown.phase = Phase::Draining { turns: 1 };
 }
 

@@ -237,8 +237,9 @@ fn connect(core: &mut Core) {
     let Some(following) = &mut core.replication.following else { return };
     following.stage_since_ms = core.now_ms;
     following.stage = Stage::Resting { until_ms: core.now_ms + RETRY_MS };
+    let is_in_vain = following.address.host.is_empty() || core.shutdown.has_closed();
     // A lame primary has lost what this node may still hold.
-    if following.address.host.is_empty() || core.routing.primary_lame {
+    if is_in_vain || core.routing.primary_lame {
         return;
     }
     let socket = open(&core.shared, &following.address);

@@ -43,3 +43,32 @@ fn a_second_signal_ends_a_node_whose_hand_over_does_not_come_to_an_end() {
         (gone(&leaving) && gone(&heir_id)).then_some(())
     });
 }
+
+/// The story: all pods were deleted at once. A replica that had closed its file went on with the
+/// stream, was handed over to, and came back as the primary without the last writes.
+#[test]
+fn a_replica_that_has_closed_its_file_is_not_handed_over_to() {
+    let mut cluster =
+        Cluster::create(3, 1, &["--appendonly", "yes", "--enable-debug-command", "yes"]);
+    let leaving = cluster.nodes[0].id();
+    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
+    assert_eq!(cluster.nodes[0].ask("SET b early"), "OK");
+    let has_file = || cluster.nodes[heir].ask("INFO").contains("aof_rewrite_in_progress:0");
+    until("the replica has it", || (cluster.nodes[heir].state().keys == 1).then_some(()));
+    until("its file is whole", || has_file().then_some(()));
+    // Its disk keeps it for long enough to be elected.
+    assert_eq!(cluster.nodes[heir].ask("DEBUG AOF-FLUSH-SLEEP 2000000"), "OK");
+    assert_eq!(cluster.nodes[0].ask("SET b later"), "OK");
+    cluster.nodes[heir].signal("TERM");
+    until("it is about to end", || cluster.nodes[heir].log().contains("shutdown").then_some(()));
+    until("it has had some turns", || (cluster.nodes[heir].ask("PING") == "PONG").then_some(()));
+    assert_eq!(cluster.nodes[0].ask("SET b last"), "OK");
+    cluster.nodes[0].terminate();
+    until("the replica has ended", || (!cluster.nodes[heir].is_running()).then_some(()));
+    cluster.nodes[heir].restart();
+    cluster.nodes[0].restart();
+    let served = until("one of them serves", || {
+        [0, heir].map(|at| cluster.nodes[at].ask("GET b")).into_iter().find(|a| !a.starts_with('-'))
+    });
+    assert_eq!(served, "last");
+}
