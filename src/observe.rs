@@ -88,6 +88,7 @@ pub async fn observe(
     memory: &mut Memory,
 ) -> Result<Option<Seen>, ObserveError> {
     let Some(object) = world.shelves.clusters.get(key, &key.name) else { return Ok(None) };
+    memory.belong_to(object.uid().unwrap_or_default());
     let deleted_at = object.metadata.deletion_timestamp.as_ref();
     let mut observed = Observed {
         at_ms: now_ms(),

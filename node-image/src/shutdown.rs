@@ -6,7 +6,8 @@
 //!             nodes.conf are on disk) ──> exit code 0
 //!
 //! A replica, a node without slots and a primary that nobody could follow go straight to the flush.
-//! Until then SHUTDOWN ABORT calls it off, except for a hand-over, and so does a snapshot that
+//! From the flush on a replica takes nothing of the stream and stands for no election.
+//! Before it SHUTDOWN ABORT calls it off, except for a hand-over, and so does a snapshot that
 //! cannot be written, unless slots have gone to another node. A second signal ends the process at
 //! once; that is the signal thread's doing. Not known here: how a hand-over works.
 

@@ -1,7 +1,7 @@
 //! What outlives a pass: since when a node is silent, which life of it was spoken with, and pods
 //! that are gone.
 //!
-//! It belongs to one cluster and one process. A new operator has an empty memory and is therefore
+//! It belongs to one object and one process. A new operator has an empty memory and is therefore
 //! more careful: it knows no departed pods and no incarnations, so it proves fewer deaths.
 //!
 //! An incarnation binds a boot id to a container id, so that "this container has ended" can be
@@ -58,6 +58,8 @@ impl LateAnswers {
 /// What is remembered of one cluster.
 #[derive(Default)]
 pub struct Memory {
+    /// Uid of the object.
+    owner: String,
     silent_since: BTreeMap<String, Instant>,
     answering: BTreeMap<String, Answering>,
     lives: BTreeMap<String, Life>,
@@ -75,6 +77,13 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// Forgets all when another object has taken the name, which may happen between two looks.
+    pub(super) fn belong_to(&mut self, uid: String) {
+        if self.owner != uid {
+            *self = Self { owner: uid, ..Self::default() };
+        }
+    }
+
     /// True while a life is known but not yet bound to its container: a next pass shall come soon.
     pub fn is_settling(&self) -> bool {
         self.settling

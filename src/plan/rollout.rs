@@ -6,6 +6,7 @@
 //! even start may always be replaced: there is nothing to lose. So may one that has never caught up
 //! with a primary that serves. One that is only held up by what runs beside its node does not count
 //! as a reason to wait, and comes first.
+//! A pod of the wished revision goes only where former rules of spread leave one without a machine.
 //! Not known here: what a revision is made of (`resources/pod.rs`).
 
 use holdfast_wire::state::BootState;
@@ -101,14 +102,16 @@ fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
 fn waits_by_a_former_rule(context: &Context<'_>, pod: &PodFact) -> bool {
     let template = context.stateful_set(pod.shard).map_or("", |set| &set.template);
     let waits = |other: &PodFact| other.shard == pod.shard && other.machine.is_empty();
-    let is_in_the_way = !context.observed.carried.formed
-        && context.member_at(pod.shard, pod.ordinal).is_some_and(Member::is_empty)
-        && context.observed.pods.iter().any(waits);
-    (pod.machine.is_empty() || is_in_the_way)
+    let is_in_the_way = || {
+        !context.observed.carried.formed
+            && context.member_at(pod.shard, pod.ordinal).is_some_and(Member::is_empty)
+            && context.observed.pods.iter().any(waits)
+    };
+    pod.template != template
+        && !(template.is_empty() || pod.template.is_empty())
         && pod.revision == context.revision
         && !(pod.deleting || context.is_fenced(pod))
-        && !(template.is_empty() || pod.template.is_empty())
-        && pod.template != template
+        && (pod.machine.is_empty() || is_in_the_way())
 }
 
 fn cannot_start(pod: &PodFact) -> bool {

@@ -227,5 +227,6 @@ async fn an_edit_by_hand_costs_nobody_the_lease() {
     let held = server.lease.lock().unwrap().clone().unwrap();
     assert_ne!(held["metadata"]["resourceVersion"], "77", "others see no renewal");
     assert_eq!(held["metadata"]["labels"]["by"], "hand");
+    leader.renew().await.unwrap();
     assert!(leader.is_valid());
 }

@@ -53,7 +53,6 @@ fn out_and_in(world: &World, shards: u32) -> Duration {
     let share = 100 * outcome.acknowledged / control.acknowledged;
     println!("3-{shards}-3 in {took:.0?}, {share} % of the control's writes");
     outcome.assert_kept();
-    // With ten shards the share tells of 26 pods on two processors, not of the moves.
-    assert!(share >= 70 || shards > 5);
+    assert!(share >= 70);
     outcome.longest_gap().saturating_sub(control.longest_gap())
 }
