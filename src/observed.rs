@@ -251,6 +251,9 @@ pub struct ObjectFact {
     pub applied_hash: String,
     /// It has an owner reference.
     pub has_owner: bool,
+    /// For a Secret: it belongs to a former object of this name, and Kubernetes is about to delete
+    /// it. False for others, whose end a watch tells.
+    pub is_left_behind: bool,
     /// For a Secret: the names of its keys. Empty for others. Values are never observed.
     pub keys: Vec<String>,
     /// The object as the API server gave it, to notice foreign edits; null for a Secret.

@@ -82,10 +82,10 @@ fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact>
 }
 
 /// It belongs to a former object of this name, which was deleted a moment ago, and goes as well.
-/// Taken over it would stay, with pods that run for the former cluster.
-fn is_left_behind(set: &StatefulSet, cluster_uid: &str) -> bool {
-    let owners = set.owner_references();
-    !owners.is_empty() && owners.iter().all(|owner| owner.uid != cluster_uid)
+/// Taken over it would stay, with pods that run for the former cluster or with its passwords.
+fn is_left_behind(owned: &impl ResourceExt, cluster_uid: &str) -> bool {
+    let (owners, kind) = (owned.owner_references(), RedisCluster::kind(&()));
+    !owners.is_empty() && owners.iter().all(|owner| owner.kind == kind && owner.uid != cluster_uid)
 }
 
 pub(super) fn pods(shelves: &Shelves, key: &ClusterKey) -> Vec<PodFact> {
@@ -214,6 +214,7 @@ pub(super) fn fact<K: ResourceExt + Serialize>(kind: Kind, object: &K) -> Object
         uid: object.uid().unwrap_or_default(),
         applied_hash: applied_hash(object),
         has_owner: !object.owner_references().is_empty(),
+        is_left_behind: false,
         keys: Vec::new(),
         live: serde_json::to_value(object).unwrap_or_default(),
     }
@@ -232,7 +233,7 @@ impl Passwords {
     }
 }
 
-/// Reads the Secrets by name: at once while one is missing, otherwise once a minute.
+/// Reads the Secrets by name: at once while one is missing or left behind, otherwise once a minute.
 pub(super) async fn secrets(
     world: &World,
     key: &ClusterKey,
@@ -241,7 +242,7 @@ pub(super) async fn secrets(
 ) -> Result<Passwords, ObserveError> {
     let api: Api<Secret> = Api::namespaced(world.client.clone(), &key.namespace);
     let mut passwords = Passwords { facts: Vec::new(), values: BTreeMap::new() };
-    let user = &object.spec.auth.default_user;
+    let (user, uid) = (&object.spec.auth.default_user, object.uid().unwrap_or_default());
     for purpose in SecretPurpose::ALL {
         if purpose == SecretPurpose::DefaultUser && (user.disabled || user.secret_ref.is_some()) {
             continue;
@@ -252,12 +253,12 @@ pub(super) async fn secrets(
             None => {
                 let secret =
                     within(SECRET_DEADLINE, &format!("Secret {name}"), api.get_opt(&name)).await?;
-                memory.keep_secret(purpose, secret.clone());
+                memory.keep_secret(purpose, secret.clone().filter(|s| !is_left_behind(s, &uid)));
                 secret
             }
         };
         let Some(secret) = secret else { continue };
-        passwords.facts.push(secret_fact(&secret));
+        passwords.facts.push(secret_fact(&secret, &uid));
         let value = secret.data.as_ref().and_then(|d| d.get(purpose.key()));
         if let Some(value) = value.and_then(|v| String::from_utf8(v.0.clone()).ok()) {
             passwords.values.insert(purpose, value);
@@ -267,10 +268,11 @@ pub(super) async fn secrets(
 }
 
 /// What a plan may know of a Secret: everything but its values.
-pub(super) fn secret_fact(secret: &Secret) -> ObjectFact {
+pub(super) fn secret_fact(secret: &Secret, cluster_uid: &str) -> ObjectFact {
     let keys = secret.data.iter().flatten().map(|(k, _)| k.clone()).collect();
     let bare = Secret { metadata: secret.metadata.clone(), ..Secret::default() };
-    ObjectFact { keys, live: serde_json::Value::Null, ..fact(Kind::Secret, &bare) }
+    let is_left_behind = is_left_behind(secret, cluster_uid);
+    ObjectFact { is_left_behind, keys, live: serde_json::Value::Null, ..fact(Kind::Secret, &bare) }
 }
 
 /// Asks for the machines of pods that do not answer or are gone: only there a death may have to
@@ -424,6 +426,19 @@ mod tests {
         assert!(!stateful_set(&set, "former").unwrap().deleting);
         set.metadata.owner_references = None;
         assert!(!stateful_set(&set, "present").unwrap().deleting, "it was orphaned on purpose");
+    }
+
+    #[test]
+    fn a_secret_that_something_else_owns_is_not_left_behind() {
+        let owned_by = |kind: &str, uid: &str| {
+            let owner =
+                serde_json::json!({"apiVersion": "v1", "kind": kind, "name": "", "uid": uid});
+            let secret = serde_json::json!({"metadata": {"ownerReferences": [owner]}});
+            secret_fact(&serde_json::from_value(secret).unwrap(), "present").is_left_behind
+        };
+        assert!(owned_by("RedisCluster", "former"));
+        assert!(!owned_by("RedisCluster", "present"));
+        assert!(!owned_by("SealedSecret", "other"));
     }
 
     #[test]

@@ -158,6 +158,7 @@ impl Memory {
     /// True when it is known whether there is a Secret with the users.
     pub(super) fn knows_users(&self, age_max: Duration) -> bool {
         self.users.as_ref().is_some_and(|(_, at)| at.elapsed() < age_max)
+            && !self.users().is_some_and(|fact| fact.is_left_behind)
     }
 
     pub(super) fn keep_users(&mut self, fact: Option<ObjectFact>) {

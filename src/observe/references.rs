@@ -80,7 +80,8 @@ pub(super) async fn observe(
     let name = users_name(&key.name);
     if !memory.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
-        memory.keep_users(secret.as_ref().map(secret_fact));
+        let uid = object.metadata.uid.as_deref().unwrap_or_default();
+        memory.keep_users(secret.map(|secret| secret_fact(&secret, uid)));
     }
     observed.objects.extend(memory.users().cloned());
     Ok(())

@@ -29,6 +29,11 @@ pub(super) fn needs_finalizer(cluster: &ValidatedCluster) -> bool {
 
 pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     let observed = context.observed;
+    // New pods would start with the former cluster's passwords, which are gone a moment later.
+    if let Some(secret) = observed.objects.iter().find(|fact| fact.is_left_behind) {
+        let message = "it belongs to a former object of this name and is on its way out".to_owned();
+        return plan.wait(super::WaitingFor::Deletion, &format!("Secret {}", secret.name), message);
+    }
     let is_protected = context.cluster.deletion_policy == DeletionPolicy::Protect;
     // Nothing is without an owner unless the finalizer holds the object back.
     let changes = deletion::owner_changes(observed, !is_protected);

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use holdfast::api::{RebalancePolicy, RedisClusterStatus};
 use holdfast::plan::{Plan, WaitingFor, plan};
 use holdfast::report::{Outcome, report};
-use holdfast::resources::max_memory_in;
+use holdfast::resources::{Kind, max_memory_in};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
@@ -65,6 +65,15 @@ fn perform(world: &mut World, command: &str) -> String {
             world.make_anew();
             world.spec = serde_norway::from_str(rest).unwrap();
         }
+        // The same before Kubernetes has come to the Secrets.
+        "make-anew-at-once" => {
+            let mut secrets = world.objects.clone();
+            secrets.retain(|(kind, _), _| *kind == Kind::Secret);
+            secrets.values_mut().for_each(|live| live["is_left_behind"] = true.into());
+            world.make_anew();
+            world.objects = secrets;
+        }
+        "collect-garbage" => world.objects.retain(|_, live| live["is_left_behind"] != true),
         "orphan" => {
             world.replace_object();
             world.spec = serde_norway::from_str(rest).unwrap();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::world::{PATIENCE, manifest};
 use holdfast_e2e::{Load, World};
 use serde_json::json;
 
@@ -36,6 +36,35 @@ fn deletion_leaves_only_what_the_policy_keeps() {
             world.kubectl(&["delete", "pvc", "--all"]);
         }
     }
+    world.end();
+}
+
+/// The story: the former object's Secrets were taken for the new one's, and when Kubernetes had
+/// deleted them the new pods waited for a minute.
+#[test]
+fn an_object_that_is_replaced_at_once_gets_secrets_of_its_own() {
+    let Some(world) = World::new("replaced") else { return };
+    let hold = |finalizers: &str| {
+        let patch = format!(r#"{{"metadata":{{"finalizers":{finalizers}}}}}"#);
+        world.kubectl(&["patch", "secret", "cache-default-user", "--type=merge", "-p", &patch]);
+    };
+    world.create("cache", "shards: 1");
+    let former = world.password("cache");
+    // Makes the moment last that Kubernetes needs to collect it.
+    hold(r#"["holdfast.dev/test"]"#);
+    world.kubectl(&["delete", "rediscluster", "cache"]);
+    world.apply(&manifest("cache", "shards: 1")).unwrap();
+    world.wait("the status tells what it waits for", PATIENCE, || {
+        assert!(!world.is_ready("cache"), "it runs with the former password");
+        let status = world.object("cache")?["status"].to_string();
+        (status.contains("Secret cache-default-user") && world.pods("cache").is_empty())
+            .then_some(())
+    });
+    hold("null");
+    // Well below the minute after which every Secret is read again.
+    world.wait_ready("cache", Duration::from_secs(40));
+    let password = world.password("cache");
+    assert!(password != former && primary(&world, "cache", &password, 0).is_some());
     world.end();
 }
 

@@ -283,6 +283,7 @@ impl World {
                 .unwrap_or_default()
                 .to_owned(),
             has_owner: live["metadata"]["ownerReferences"].is_array(),
+            is_left_behind: live["is_left_behind"] == true,
             keys: match kind {
                 Kind::Secret => vec![live["key"].as_str().unwrap_or_default().to_owned()],
                 _ => Vec::new(),
