@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
 mod failing_api;
+mod made_anew;
 mod operator;
 mod sizes;
 mod stand_ins;

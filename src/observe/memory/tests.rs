@@ -180,15 +180,3 @@ fn a_late_answer_earns_the_next_pass_its_full_patience_once() {
     assert!(!memory.is_silent("p"));
     assert!(memory.is_silent("p"));
 }
-
-/// The story: a cluster was made anew under the same name, and got its Secrets a minute late.
-#[test]
-fn the_secrets_of_a_former_object_are_not_taken_for_those_of_the_next() {
-    let (mut memory, purpose) = (Memory::default(), SecretPurpose::Internal);
-    memory.belong_to("former".into());
-    memory.keep_secret(purpose, Some(Secret::default()));
-    memory.belong_to("former".into());
-    assert!(memory.secret(purpose, Duration::MAX).is_some());
-    memory.belong_to("next".into());
-    assert!(memory.secret(purpose, Duration::MAX).is_none());
-}
