@@ -28,7 +28,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-use super::kept::{Kept, Shelved};
+use super::kept::{Kept, Shelved, version_of};
 use super::reading;
 use crate::api::{LABEL_CLUSTER, RedisCluster};
 use crate::validate::InvalidSpec;
@@ -51,11 +51,14 @@ struct Held<K> {
     current: BTreeMap<ClusterKey, BTreeMap<String, Kept<K>>>,
     /// The list that is being received; it replaces `current` when it is complete.
     incoming: BTreeMap<ClusterKey, BTreeMap<String, Kept<K>>>,
+    /// The version of the last deletion that each watch has told, by its namespace.
+    deleted: BTreeMap<Option<String>, u64>,
 }
 
 impl<K> Default for Shelf<K> {
     fn default() -> Self {
-        let held = Held { current: BTreeMap::new(), incoming: BTreeMap::new() };
+        let held =
+            Held { current: BTreeMap::new(), incoming: BTreeMap::new(), deleted: BTreeMap::new() };
         Self { held: Mutex::new(held) }
     }
 }
@@ -82,11 +85,15 @@ impl<K: Shelved> Shelf<K> {
         self.lock().current.keys().cloned().collect()
     }
 
-    /// Puts an object here that the API server has just answered with.
+    /// Puts an object here that the API server has just answered with, unless the watch was faster:
+    /// the deletion that it has told since may be this object's, and is not told again.
     pub fn put(&self, cluster: &ClusterKey, object: K) {
         let mut held = self.lock();
-        let by_name = held.current.entry(cluster.clone()).or_default();
-        keep_newer(by_name, object);
+        let deleted =
+            held.deleted.get(&Some(cluster.namespace.clone())).or(held.deleted.get(&None));
+        if deleted.zip(version_of(&object)).is_none_or(|(deleted, answered)| *deleted < answered) {
+            keep_newer(held.current.entry(cluster.clone()).or_default(), object);
+        }
     }
 
     /// Takes in an event of the watch of one namespace, or of all, and gives the clusters that it
@@ -106,6 +113,7 @@ impl<K: Shelved> Shelf<K> {
                 if is_news { vec![key] } else { Vec::new() }
             }
             Event::Delete(object) => {
+                held.deleted.extend(version_of(&object).map(|at| (namespace.map(Into::into), at)));
                 let Some(key) = key_of(&object) else { return Vec::new() };
                 if let Some(by_name) = held.current.get_mut(&key) {
                     by_name.remove(&object.name_any());
@@ -116,6 +124,8 @@ impl<K: Shelved> Shelf<K> {
                 vec![key]
             }
             Event::Init => {
+                // Versions go back when etcd is restored.
+                held.deleted.remove(&namespace.map(Into::into));
                 held.incoming.retain(|key, _| !is_watched(key));
                 Vec::new()
             }
@@ -127,7 +137,7 @@ impl<K: Shelved> Shelf<K> {
                 Vec::new()
             }
             Event::InitDone => {
-                let Held { current, incoming } = &mut *held;
+                let Held { current, incoming, .. } = &mut *held;
                 let before = current.extract_if(.., |key, _| is_watched(key));
                 let mut keys: BTreeSet<_> = before.map(|(key, _)| key).collect();
                 for (key, listed) in incoming.extract_if(.., |key, _| is_watched(key)) {

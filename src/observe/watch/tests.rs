@@ -10,6 +10,12 @@ fn pod(name: &str) -> Pod {
     pod
 }
 
+fn versioned(version: &str) -> Pod {
+    let mut pod = pod("a");
+    pod.metadata.resource_version = Some(version.to_owned());
+    pod
+}
+
 fn key() -> ClusterKey {
     ClusterKey { namespace: "db".into(), name: "cache".into() }
 }
@@ -38,13 +44,29 @@ fn a_cluster_that_vanished_while_the_watch_was_broken_is_woken() {
     assert!(names(&shelf).is_empty());
 }
 
+/// The story: an object whose last finalizer the operator had taken off stayed for ever.
+#[test]
+fn a_late_answer_does_not_bring_back_what_was_deleted() {
+    for namespace in [None, Some("db")] {
+        let shelf = Shelf::default();
+        shelf.take_in(Event::Delete(versioned("11")), namespace, by_label);
+        shelf.put(&key(), versioned("11"));
+        assert!(shelf.clusters().is_empty());
+        shelf.put(&key(), versioned("12"));
+        assert_eq!(names(&shelf), ["a"]);
+    }
+}
+
+#[test]
+fn a_deletion_tells_nothing_of_how_far_another_watch_has_come() {
+    let shelf = Shelf::default();
+    shelf.take_in(Event::Delete(versioned("11")), Some("shop"), |_| None);
+    shelf.put(&key(), versioned("10"));
+    assert_eq!(names(&shelf), ["a"]);
+}
+
 #[test]
 fn an_old_event_does_not_undo_what_was_just_written() {
-    let versioned = |version: &str| {
-        let mut pod = pod("a");
-        pod.metadata.resource_version = Some(version.to_owned());
-        pod
-    };
     let shelf = Shelf::default();
     shelf.put(&key(), versioned("10"));
     assert!(shelf.take_in(Event::Apply(versioned("9")), None, by_label).is_empty());
