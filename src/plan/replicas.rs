@@ -8,7 +8,7 @@
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, slots};
 use crate::resources::shard_name;
 
 pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
@@ -74,8 +74,9 @@ pub(super) fn pods_wished(context: &Context<'_>, shard: u16, plan: &mut Plan) ->
     let missed = places.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default();
     let missed = missed.max(context.pods_with_kept_volumes(shard));
     let existing = context.stateful_set(shard).map_or(wished, |set| set.replicas).max(missed);
-    // A shard that goes keeps all its copies until it is drained.
-    if existing <= wished && shard < context.cluster.shards {
+    // A shard that goes keeps all its copies until it is drained, and gets no more; unless it has to
+    // wait for room. The update that makes room needs a replica to hand over to.
+    if existing <= wished && (shard < context.cluster.shards || !slots::has_room(context)) {
         return wished;
     }
     if shard >= context.cluster.shards || missed > wished {

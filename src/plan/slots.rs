@@ -146,7 +146,8 @@ fn explain_missing_leaders(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
-fn has_room(context: &Context<'_>) -> bool {
+/// The wished shards can hold all data as their pods are now.
+pub(super) fn has_room(context: &Context<'_>) -> bool {
     let Some(max_bytes) = memory::room_now_bytes(context.cluster, context.observed) else {
         return true;
     };
