@@ -341,6 +341,7 @@ pub fn on_new_data(core: &mut Core) {
     snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
     // A snapshot that is on its way holds the old data.
     save::give_up(core);
+    save::soon(core);
     let aof = &mut core.persistence.aof;
     aof.rewrite = None;
     aof.wanted = aof.open || core.config.yes(Name::Appendonly);
@@ -451,8 +452,8 @@ fn close_unwished(core: &mut Core) {
 fn close(core: &mut Core) {
     if std::mem::take(&mut core.persistence.aof.open) {
         core.persistence.aof.misses_changes = core.is_cluster();
-        // The next write makes the file worthless, and by their file all copies switch together.
-        core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile);
+        // The next write makes the file worthless.
+        save::soon(core);
         core.to_disk.send(ToDisk::Close);
         hold(core);
     }

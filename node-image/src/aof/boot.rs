@@ -351,6 +351,9 @@ fn finish(
         core.persistence.on_sizes(bytes, base_bytes);
     } else if core.is_cluster() {
         core.persistence.set_left();
+        if manifest.is_some() {
+            super::save::soon(core);
+        }
     }
     core.changes_since_save = 0;
     if found && !core.store.is_empty() {

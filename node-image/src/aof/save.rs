@@ -55,8 +55,8 @@ pub struct SaveState {
     last_try_ms: i64,
     last_took_s: i64,
     saves: u64,
-    /// Snapshots have just taken the place of the append-only file: the first is due at once.
-    pub(super) is_due: bool,
+    /// No snapshot holds this data, however old: one is due at once.
+    is_due: bool,
 }
 
 impl Default for SaveState {
@@ -271,6 +271,13 @@ fn saved(core: &mut Core, changes: u64, ok: bool) {
     }
 }
 
+/// A start would soon find nothing of the data, and the next save point may be an hour away or,
+/// without writes, never come. Only for nodes that follow their file, since all copies of a shard
+/// come into this state together; others save when Redis would.
+pub(super) fn soon(core: &mut Core) {
+    core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile);
+}
+
 /// Begins a snapshot when a save point is reached.
 pub(super) fn cron(core: &mut Core) {
     let state = &core.persistence.save;
@@ -280,14 +287,15 @@ pub(super) fn cron(core: &mut Core) {
     }
     let age_s = u64::try_from((core.now_ms - state.last_ms) / 1000).unwrap_or(0);
     let points = core.config.save_points();
-    let is_due = std::mem::take(&mut core.persistence.save.is_due) && !points.is_empty();
+    let are_all_it_has = !points.is_empty() && !core.config.yes(Name::Appendonly);
+    let is_due = std::mem::take(&mut core.persistence.save.is_due) && are_all_it_has;
     let changes = core.changes_since_save;
     let is_reached = |(seconds, least): &&(u64, u64)| age_s >= *seconds && changes >= *least;
     match points.iter().find(is_reached).filter(|_| changes > 0) {
         Some((seconds, _)) => tracing::info!("{changes} changes in {seconds} seconds. Saving..."),
         // Nobody may write, so that no save point would ever be reached.
         None if refuses_write(core) => tracing::info!("The last snapshot failed. Saving..."),
-        None if is_due => tracing::info!("The append only file is not kept any more. Saving..."),
+        None if is_due => tracing::info!("No snapshot holds this data yet. Saving..."),
         None => return,
     }
     if let Err(error) = begin(core) {

@@ -93,6 +93,36 @@ fn a_node_that_follows_its_file_saves_at_once_when_snapshots_take_over() {
     until("it serves", || (server.ask("GET k") == "old").then_some(()));
 }
 
+/// The story: an update is faster than a mounted file, so it is mostly a new process that switches.
+#[test]
+fn it_saves_at_once_when_it_starts_from_a_file_that_it_shall_not_keep() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = one_node(root.path(), &["--appendonly", "yes", "--follow-config-file", "yes"]);
+    assert_eq!(server.ask("SET k old"), "OK");
+    server.add_args(&["--appendonly", "no", "--save", "3600 1"]);
+    next_life(&mut server);
+    until("it has saved", || (server.info("rdb_saves") == "1").then_some(()));
+    until("it serves", || (server.ask("SET other 1") == "OK").then_some(()));
+    server.kill();
+    server.restart();
+    until("it serves again", || (server.ask("GET k") == "old").then_some(()));
+}
+
+/// The story: a full synchronisation is no change, so without writes no save point was reached.
+#[test]
+fn it_saves_at_once_when_it_has_got_all_its_data_from_another() {
+    let root = tempfile::tempdir().unwrap();
+    let primary = Server::ours(root.path(), &[]);
+    assert_eq!(primary.ask("SET k sent"), "OK");
+    let mut replica =
+        Server::ours(root.path(), &["--follow-config-file", "yes", "--save", "3600 1"]);
+    assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
+    until("it has saved", || (replica.info("rdb_saves") == "1").then_some(()));
+    replica.kill();
+    replica.restart();
+    until("it serves", || (replica.ask("GET k") == "sent").then_some(()));
+}
+
 /// A snapshot that was begun before the switch is older than the file, though it comes later.
 #[test]
 fn a_snapshot_that_is_older_than_the_file_takes_nothing_from_it() {
