@@ -48,6 +48,8 @@ pub enum Change {
     Accepted(String),
     /// `masterauth-file`.
     Shown(String),
+    /// `control-password-file`, from which the peers' password is made.
+    Control(String),
     /// `users-file`.
     Users(String),
     /// The configuration file: what it names as its revision, and what it says.
@@ -148,6 +150,9 @@ pub fn start(
         // It was read a moment ago; to read it once more changes nothing.
         file(Name::UsersFile, plain(Change::Users), None),
     ];
+    if let Some(secret) = config.peer_secret.clone() {
+        watched.push(file(Name::ControlPasswordFile, plain(Change::Control), Some(secret)));
+    }
     if let Some(path) = config.path.clone().filter(|_| config.yes(Name::FollowConfigFile)) {
         let read = whole_config(args);
         watched.push(Watched { path, read, text: None, told: String::new() });
@@ -260,6 +265,11 @@ pub fn on_change(core: &mut Core, change: Change) {
         }
         Change::Shown(password) => {
             core.acl.mounted.next = Some((password, now_ms));
+        }
+        Change::Control(password) => {
+            let mut config = Config::clone(&core.config);
+            config.peer_secret = Some(password).filter(|password| !password.is_empty());
+            core.set_config(config);
         }
         Change::Users(text) => take_users(core, &text),
         Change::Config(revision, config) => crate::follow::on_change(core, revision, config),

@@ -1,5 +1,10 @@
 //! Nodes of which some have seen the default user's new password, and some have not.
 
+use std::time::UNIX_EPOCH;
+
+use holdfast_node::acl::mounted::peer_password;
+use holdfast_node::config::Config;
+
 use crate::nodes::{PASSWORD, Server, until};
 
 /// The story: a pod that started after the Secret had changed knew the new password alone. For
@@ -33,4 +38,24 @@ fn nodes_that_have_no_password_in_common_replicate_and_move_slots() {
     for password in ["new", PASSWORD] {
         assert!(primary.ask(&format!("AUTH {password}")).starts_with("-WRONGPASS"));
     }
+}
+
+/// The story: whoever had got hold of the control password could log in until the next restart.
+#[test]
+fn the_peers_password_goes_with_the_control_password_that_it_was_made_from() {
+    let root = tempfile::tempdir().unwrap();
+    let file = root.path().join("password").display().to_string();
+    std::fs::write(&file, "unknown").unwrap();
+    let node =
+        Server::node(root.path(), &["--requirepass-file", &file, "--masterauth-file", &file]);
+    let lets_in = |secret: &str| {
+        let mut config = Config::default();
+        config.peer_secret = Some(secret.to_owned());
+        let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
+        node.ask(&format!("AUTH default {}", peer_password(&config, now_ms).unwrap())) == "OK"
+    };
+    assert!(lets_in(PASSWORD) && !lets_in("replaced"));
+    std::fs::write(root.path().join("control-password"), "replaced").unwrap();
+    until("it has seen the new one", || lets_in("replaced").then_some(()));
+    assert!(!lets_in(PASSWORD));
 }
