@@ -275,7 +275,11 @@ fn saved(core: &mut Core, changes: u64, ok: bool) {
 /// without writes, never come. Only for nodes that follow their file, since all copies of a shard
 /// come into this state together; others save when Redis would.
 pub(super) fn soon(core: &mut Core) {
-    core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile);
+    // A start that finds nothing is lame. One that finds an empty snapshot would serve that, and
+    // wipe its replicas of all that has come since: it is written only to replace an older one.
+    let is_worth_it = !core.store.is_empty()
+        || path_in_dir(&core.config, core.config.text(Name::Dbfilename)).exists();
+    core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile) && is_worth_it;
 }
 
 /// Begins a snapshot when a save point is reached.

@@ -123,6 +123,25 @@ fn it_saves_at_once_when_it_has_got_all_its_data_from_another() {
     until("it serves", || (replica.ask("GET k") == "sent").then_some(()));
 }
 
+/// Every replica begins so. With an empty snapshot it would not be lame after its next crash.
+#[test]
+fn a_synchronisation_without_keys_is_saved_only_where_an_older_snapshot_lies() {
+    let root = tempfile::tempdir().unwrap();
+    let primary = Server::ours(root.path(), &[]);
+    let [new, used] = [false, true].map(|has_saved| {
+        let replica =
+            Server::ours(root.path(), &["--follow-config-file", "yes", "--save", "3600 1"]);
+        if has_saved {
+            assert_eq!([replica.ask("SET k old"), replica.ask("SAVE")], ["OK", "OK"]);
+        }
+        assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
+        until("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
+        replica
+    });
+    until("the later one has saved", || (used.info("rdb_saves") == "2").then_some(()));
+    assert_eq!([new.info("rdb_bgsave_in_progress"), new.info("rdb_saves")], ["0", "0"]);
+}
+
 /// A snapshot that was begun before the switch is older than the file, though it comes later.
 #[test]
 fn a_snapshot_that_is_older_than_the_file_takes_nothing_from_it() {
