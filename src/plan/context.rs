@@ -59,7 +59,7 @@ impl<'a> Context<'a> {
         if !self.shards.contains(&shard) {
             return existing;
         }
-        // A shard that goes gets no more pods.
+        // For a shard that goes the wish does not count (`replicas.rs`).
         let goes = shard >= self.cluster.shards && existing > 0;
         let wished = if goes { existing } else { self.pods_per_shard() };
         existing.max(wished).max(self.pods_with_kept_volumes(shard))

@@ -74,10 +74,14 @@ pub(super) fn pods_wished(context: &Context<'_>, shard: u16, plan: &mut Plan) ->
     let missed = places.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default();
     let missed = missed.max(context.pods_with_kept_volumes(shard));
     let existing = context.stateful_set(shard).map_or(wished, |set| set.replicas).max(missed);
-    // A shard that goes keeps all its copies until it is drained, and gets no more; unless it has to
-    // wait for room. The update that makes room needs a replica to hand over to.
-    if existing <= wished && (shard < context.cluster.shards || !slots::has_room(context)) {
+    if existing <= wished && shard < context.cluster.shards {
         return wished;
+    }
+    // A shard that goes keeps all its copies until it is drained, and gets no more; but for one
+    // replica to hand over to, where an update has to make room first.
+    let is_outdated = || context.pod(shard, 0).is_some_and(|pod| pod.revision != context.revision);
+    if existing == 1 && wished > 1 && is_outdated() && !slots::has_room(context) {
+        return 2;
     }
     if shard >= context.cluster.shards || missed > wished {
         return existing;

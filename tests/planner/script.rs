@@ -147,6 +147,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "delete" => world.deleting = true,
         "delete-in-the-foreground" => world.delete_in_the_foreground(),
         "maxmemory" => return format!("{:?}\n", world.objects.values().find_map(max_memory_in)),
+        "pods" => return format!("{:?}\n", world.pods.keys()),
         "budgets" => return budgets(world),
         "show" => return show(world),
         "conditions" => return conditions(world),
