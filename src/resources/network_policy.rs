@@ -3,7 +3,7 @@
 //! ```text
 //!   client ports   whom spec.networking.networkPolicy.clients names, and the cluster's own nodes
 //!   bus            the cluster's own nodes
-//!   control        the operator, where it runs in this Kubernetes; the port asks for a password
+//!   control        the operator, by its label from the chart; the port asks for a password
 //!   metrics        everybody: Prometheus, and the kubelet's probes
 //! ```
 //! What goes out is left alone: nodes look up names, and may follow a primary elsewhere.
@@ -26,7 +26,11 @@ pub(super) fn network_policy(cluster: &ValidatedCluster) -> Option<Object> {
     let between_nodes: Vec<u16> = for_clients.iter().copied().chain([BUS_PORT]).collect();
     for_clients.extend((cluster.external.kind != ExternalKind::None).then_some(EXTERNAL_PORT));
     let operator = cluster.operator_namespace.as_ref().map(|namespace| {
-        json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}}})
+        json!({
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+            // By default applications share its namespace. Its other labels go by the release.
+            "podSelector": {"matchLabels": {"app.kubernetes.io/component": "operator"}},
+        })
     });
     let name = format!("{}-nodes", cluster.name);
     let manifest = json!({

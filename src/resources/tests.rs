@@ -294,8 +294,10 @@ fn the_bus_is_for_nodes_and_the_control_port_for_the_operator() {
     let nodes = json!({"podSelector": {"matchLabels": {
         "app.kubernetes.io/name": "holdfast", "holdfast.dev/cluster": "cache",
     }}});
-    let operator =
-        json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "ops"}}});
+    let operator = json!({
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "ops"}},
+        "podSelector": {"matchLabels": {"app.kubernetes.io/component": "operator"}},
+    });
     let peers = who_may(json!({"shards": 1}));
     assert_eq!(peers[&16379], json!([nodes]));
     assert_eq!(peers[&16380], json!([operator]));
