@@ -40,9 +40,46 @@ fn the_same_wish_renders_the_same_bytes() {
 /// new text belongs behind a new `TEMPLATE_VERSION`, and theirs is `status.templateVersion`.
 #[test]
 fn the_templates_of_the_first_version_stay_as_they_are() {
-    let cluster = cluster(json!({"shards": 3, "storage": {"size": "1Gi"}}));
+    let sidecar = json!({
+        "name": "beside", "image": "other:1", "command": ["a"], "args": ["b"], "env": {"C": "d"},
+        "resources": {"limits": {"memory": "16Mi"}}, "readsData": true,
+    });
+    let near = json!({"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "shop"}}});
+    let everything = json!({
+        "shards": 3,
+        "image": {"repository": "own/node", "tag": "2",
+            "pullPolicy": "Always", "pullSecrets": ["a"]},
+        "resources": {"requests": {"cpu": "100m"}, "limits": {"cpu": 2, "memory": "1Gi"}},
+        "maxMemory": "auto",
+        "storage": {"size": "1Gi", "storageClassName": "fast"},
+        "persistence": {"mode": "snapshot"},
+        "config": {"tcp-backlog": 1024},
+        "auth": {"defaultUser": {"secretRef": {"name": "own", "key": "word"}}},
+        "tls": {"secretName": "own-tls", "plaintextPort": true},
+        "networking": {"clusterDomain": "own.local", "external": {"type": "NodePort"}},
+        "scheduling": {
+            "nodeSelector": {"a": "b"},
+            "tolerations": [{"operator": "Exists"}],
+            "priorityClassName": "high",
+            "affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [near]}},
+            "topologySpreadConstraints":
+                [{"maxSkew": 2, "topologyKey": "rack", "whenUnsatisfiable": "ScheduleAnyway"}],
+        },
+        "podTemplate": {"labels": {"a": "b"}, "annotations": {"c": "d"}, "sidecars": [sidecar]},
+    });
+    let issued = json!({
+        "shards": 3, "tls": {"issuerRef": {"name": "ca"}},
+        "auth": {"defaultUser": {"disabled": true}},
+    });
+    let durable = json!({"shards": 3, "storage": {"size": "1Gi"}});
+    let revisions = [json!({"shards": 3}), durable, issued, everything]
+        .map(cluster)
+        .map(|cluster| revision(&cluster, cluster.new_cluster_id));
     assert_eq!(TEMPLATE_VERSION, 1);
-    assert_eq!(revision(&cluster, cluster.new_cluster_id), "0f65f63814e8fa57");
+    assert_eq!(
+        revisions,
+        ["6c5beade572ffcc0", "0f65f63814e8fa57", "c756a4cd5c6e6e08", "2ab1dbcf8288a4ff"]
+    );
 }
 
 #[test]
