@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::status::in_one_line;
 use super::{PluginError, Session, api_error};
 use crate::api::{
-    ANNOTATION_APPROVED, ANNOTATION_FAILOVER, ANNOTATION_FENCED, ANNOTATION_REBALANCE,
-    ANNOTATION_RESTART, PrimaryUpdate, RedisCluster, RedisClusterStatus,
+    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_FENCED,
+    ANNOTATION_REBALANCE, ANNOTATION_RESTART, PrimaryUpdate, RedisCluster, RedisClusterStatus,
 };
 use crate::resources::parse_pod_name;
 use crate::terminal::Printer;
@@ -56,10 +56,18 @@ pub(super) async fn failover(
     }
     annotate(session, name, ANNOTATION_FAILOVER, pod).await?;
     let wanted = format!("{pod} leads its shard");
-    follow(session, name, patience, &wanted, |cluster, status| {
-        leads(status, pod) && !cluster.annotations().contains_key(ANNOTATION_FAILOVER)
-    })
-    .await
+    follow(session, name, patience, &wanted, |cluster, status| has_taken_over(cluster, status, pod))
+        .await
+}
+
+/// Where the status is too short to name the pod, the operator's note of the choice has to do.
+fn has_taken_over(cluster: &RedisCluster, status: &RedisClusterStatus, pod: &str) -> bool {
+    let annotations = cluster.annotations();
+    let mut replicas = status.shard_status.iter().flat_map(|shard| &shard.replicas);
+    let is_chosen =
+        annotations.get(ANNOTATION_CHOSEN).is_some_and(|all| all.split(',').any(|one| one == pod));
+    !annotations.contains_key(ANNOTATION_FAILOVER)
+        && (leads(status, pod) || is_chosen && replicas.all(|replica| replica.pod != pod))
 }
 
 fn leads(status: &RedisClusterStatus, pod: &str) -> bool {
@@ -290,5 +298,23 @@ mod tests {
         for nobody in ["cache-2-0", "cache-0-2", "cache-0", "other-0-1"] {
             assert!(fence_edit(&cluster(one), nobody, true).is_err(), "{nobody}");
         }
+    }
+
+    /// The story: beyond the hundredth shard a hand-over that had been done was told as failed.
+    #[test]
+    fn a_pod_that_the_status_leaves_out_has_taken_over_when_the_operator_has_noted_it() {
+        let is_done = |annotations: Value| {
+            let cluster = json!({
+                "apiVersion": "holdfast.dev/v1alpha1", "kind": "RedisCluster",
+                "metadata": {"name": "cache", "annotations": annotations}, "spec": {"shards": 200},
+            });
+            let cluster = serde_json::from_value(cluster).unwrap();
+            has_taken_over(&cluster, &RedisClusterStatus::default(), "cache-150-1")
+        };
+        assert!(is_done(json!({ANNOTATION_CHOSEN: "cache-3-0,cache-150-1"})));
+        assert!(!is_done(json!({ANNOTATION_CHOSEN: "cache-3-0"})), "the order was taken back");
+        assert!(!is_done(
+            json!({ANNOTATION_CHOSEN: "cache-150-1", ANNOTATION_FAILOVER: "cache-150-1"})
+        ));
     }
 }
