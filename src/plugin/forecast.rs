@@ -20,6 +20,11 @@ const BYTES_A_SECOND: u64 = 20 << 20;
 /// The same where it may use two processors at most (ADR 29).
 const GENTLE_BYTES_A_SECOND: u64 = 5 << 20;
 
+/// What it takes to replace an empty pod; see docs/measurements.md.
+const SECONDS_A_POD: u64 = 3;
+/// What a new pod gets of its shard's data in a second: a guess, a quarter of what a start reads.
+const COPIED_BYTES_A_SECOND: u64 = 100 << 20;
+
 /// What would happen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,6 +39,7 @@ pub(super) struct Forecast {
     pods_to_replace: u32,
     slots_to_move: u32,
     bytes_to_move: u64,
+    /// For the moves and the replacements together.
     seconds: u64,
     /// What one should know before.
     notes: Vec<String>,
@@ -74,16 +80,22 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
     let now = (cluster.spec.shards, cluster.spec.replicas_per_shard);
     let is_replaced = revision_of(cluster) != revision_of(&next);
     let at_once = sources.min(u64::from(spec.rebalance.max_concurrent)).max(1);
+    let pods_to_replace =
+        if is_replaced { pods((now.0.min(then.0), now.1.min(then.1))) } else { 0 };
+    let largest = status.shard_status.iter().map(|shard| shard.used_bytes.unsigned_abs()).max();
+    let seconds_a_pod = SECONDS_A_POD + largest.unwrap_or_default() / COPIED_BYTES_A_SECOND;
+    let side_by_side = u16::from(spec.update.max_parallel_shards).min(now.0.min(then.0)).max(1);
+    let turns = u64::from(pods_to_replace.div_ceil(side_by_side.into()));
     Forecast {
         cluster: cluster.name_any(),
         shards: [now.0, then.0],
         replicas_per_shard: [now.1, then.1],
         pods_to_add: pods(then).saturating_sub(pods(now)),
         pods_to_remove: pods(now).saturating_sub(pods(then)),
-        pods_to_replace: if is_replaced { pods((now.0.min(then.0), now.1.min(then.1))) } else { 0 },
+        pods_to_replace,
         slots_to_move,
         bytes_to_move,
-        seconds: bytes_to_move.div_ceil(bytes_a_second(spec) * at_once),
+        seconds: bytes_to_move.div_ceil(bytes_a_second(spec) * at_once) + turns * seconds_a_pod,
         notes: [refusals(cluster, &next), notes(cluster, spec)].concat(),
     }
 }
@@ -171,7 +183,8 @@ impl fmt::Display for Forecast {
             seconds => format!("some {} minutes", seconds.div_ceil(60)),
         };
         let (slots, size) = (self.slots_to_move, bytes(self.bytes_to_move));
-        writeln!(f, "  slots   {slots} move, {size}, {time}; clients go on meanwhile")?;
+        writeln!(f, "  slots   {slots} move, {size}")?;
+        writeln!(f, "  time    {time}; clients go on meanwhile")?;
         self.notes.iter().try_for_each(|note| writeln!(f, "  note    {note}"))
     }
 }
@@ -211,6 +224,17 @@ mod tests {
         assert!(to(json!({"shards": 3, "maxMemory": "auto"})).notes[0].contains("spec.maxMemory"));
     }
 
+    /// The story: an update of every pod was told to be done at once.
+    #[test]
+    fn an_update_takes_time_by_its_pods_and_their_data() {
+        let seconds = |at_once: u8| {
+            let update = json!({"maxParallelShards": at_once});
+            let spec = json!({"shards": 3, "image": {"tag": "2"}, "update": update});
+            forecast(&three_shards(), serde_json::from_value(spec).unwrap()).seconds
+        };
+        assert_eq!([1, 3, 8].map(seconds), [6 * 57, 2 * 57, 2 * 57]);
+    }
+
     #[test]
     fn more_shards_take_an_even_part_from_each() {
         let forecast = counted(&three_shards(), Some(4), None);
@@ -239,6 +263,6 @@ mod tests {
     fn nothing_moves_when_nothing_changes() {
         let forecast = counted(&three_shards(), None, None);
         assert_eq!((forecast.slots_to_move, forecast.seconds), (0, 0));
-        assert!(forecast.to_string().contains("0 move, 0 B, at once"));
+        assert!(forecast.to_string().contains("0 move, 0 B\n  time    at once"));
     }
 }
