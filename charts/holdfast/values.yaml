@@ -31,7 +31,8 @@ watchNamespaces: []
 
 # Whether the operator may read Node objects. With it the operator can prove that a
 # machine is dead and may then take over from a majority that is gone; without it such a cluster
-# waits for a person. It takes a ClusterRole. true, false, or auto: where clusterWide is true.
+# waits for a person. Before Kubernetes 1.35 only Node objects tell the zones over which primaries
+# are spread. It takes a ClusterRole. true, false, or auto: where clusterWide is true.
 nodeAccess: auto
 
 crds:
