@@ -24,6 +24,9 @@ use scenarios::{SCENARIOS, Scenario};
 /// Looks after which a world that is left alone must be at rest (L1).
 const LOOKS_MAX: usize = 200;
 
+/// Looks without an effect that must follow each troubled run.
+const QUIET_LOOKS: usize = 4;
+
 /// Runs of each scenario when nobody asks for all.
 const SAMPLE: usize = 6;
 
@@ -81,7 +84,8 @@ fn check_end(
     wanted: Option<&str>,
 ) -> Result<(), String> {
     let effects = operator.effects;
-    for _ in 0..4 {
+    // The clean run rests for as long as it has worked; the others are then compared with it.
+    for _ in 0..if wanted.is_none() { effects.max(QUIET_LOOKS) + 1 } else { QUIET_LOOKS } {
         operator.pass(scenario);
     }
     if operator.effects != effects {
