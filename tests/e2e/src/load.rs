@@ -18,7 +18,8 @@ use redis::Connection;
 use crate::redis_nodes::connect_to;
 use crate::world::World;
 
-const TIME_OUT: Duration = Duration::from_millis(500);
+/// How long a writer waits for a connection or an answer.
+pub const TIME_OUT: Duration = Duration::from_millis(500);
 
 /// Between two writes of a writer, and so part of every gap. Kubernetes shares the processors
 /// with the writers; full speed is for `holdfast-faults`.
@@ -45,6 +46,15 @@ struct Writer {
     longest_gap: Duration,
 }
 
+impl Writer {
+    fn note_unanswered(&mut self, error: &redis::RedisError, word: &str) {
+        self.unknown += 1;
+        if !error.is_timeout() {
+            *self.refused.entry(word.to_owned()).or_insert(0) += 1;
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 struct Acknowledged {
     id: u64,
@@ -61,9 +71,10 @@ pub struct Outcome {
     pub lost: u64,
     /// For each lost write, how long before the break it was acknowledged; see [`Load::finish`].
     pub lost_ages: Vec<Duration>,
-    /// Writes whose connection ended before an answer.
+    /// Writes that got no answer, from the node that was asked or from the one that it named.
     pub unknown: u64,
-    /// Error answers by their first word, redirects included; `(closed)` for a connection.
+    /// Error answers by their first word, redirects included; `(closed)` for a connection,
+    /// `(unreachable)` for the target of a redirect.
     pub refused: BTreeMap<String, u64>,
     /// Longest time between two acknowledged writes, per writer.
     pub longest_gaps: Vec<Duration>,
@@ -277,17 +288,16 @@ fn after_error(
     password: &str,
 ) -> Option<Connection> {
     let Some(code) = error.code() else {
-        writer.unknown += 1;
-        if !error.is_timeout() {
-            *writer.refused.entry("(closed)".to_owned()).or_insert(0) += 1;
-        }
+        writer.note_unanswered(error, "(closed)");
         return None;
     };
     *writer.refused.entry(code.to_owned()).or_insert(0) += 1;
     let target = error.redirect_node().map(|(address, _)| address.to_owned());
     match target {
         // ASK is answered by one command only; the next round asks the owner again.
-        Some(address) if code == "MOVED" => open_address(&address, password),
+        Some(address) if code == "MOVED" => open_address(&address, password)
+            .inspect_err(|error| writer.note_unanswered(error, "(unreachable)"))
+            .ok(),
         _ => {
             sleep(Duration::from_millis(5));
             None
@@ -299,16 +309,16 @@ fn any_connection(addresses: &Addresses, next: &mut usize, password: &str) -> Op
     let known = addresses.lock().ok()?.clone();
     *next += 1;
     let address = known.get(*next % known.len().max(1))?;
-    let opened = open_address(address, password);
+    let opened = open_address(address, password).ok();
     if opened.is_none() {
         sleep(Duration::from_millis(5));
     }
     opened
 }
 
-fn open_address(address: &str, password: &str) -> Option<Connection> {
-    let (host, port) = address.rsplit_once(':')?;
-    connect_to(host, port.parse().ok()?, password, TIME_OUT).ok()
+fn open_address(address: &str, password: &str) -> redis::RedisResult<Connection> {
+    let (host, port) = address.rsplit_once(':').expect("an address has a port");
+    connect_to(host, port.parse().expect("a port is a number"), password, TIME_OUT)
 }
 
 /// The whole list, read from its owner wherever it is now.

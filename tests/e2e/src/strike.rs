@@ -5,6 +5,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use crate::load::Outcome;
 use crate::redis_nodes::primary;
 use crate::world::PATIENCE;
 use crate::{Load, Pod, World};
@@ -13,9 +14,8 @@ use crate::{Load, Pod, World};
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// Harms a primary of the cluster `cache`, another shard's in each round, and mends the harm when
-/// the shard takes writes again. Gives the longest time without them; panics when a write is lost
-/// outside of the asynchronous window.
-pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), mend: impl Fn(&Pod)) -> Duration {
+/// the shard takes writes again. Panics when a write is lost outside of the asynchronous window.
+pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), mend: impl Fn(&Pod)) -> Outcome {
     let password = world.password("cache");
     let shards = world.object("cache").unwrap()["spec"]["shards"].as_u64().unwrap() as u32;
     let leader = || primary(world, "cache", &password, round % shards);
@@ -31,5 +31,5 @@ pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), mend: impl Fn(&Pod
     world.wait_whole("cache", &password);
     let outcome = load.finish(world, "cache", &[(began, led_at)]);
     assert_eq!((outcome.lost_older_than(WINDOW), outcome.doubled), (0, 0), "{outcome}");
-    outcome.longest_gap()
+    outcome
 }

@@ -44,7 +44,7 @@ fn kill_primaries(promise: &str, shards: u16, times: u32) {
                 world.kubectl(&[&["delete", "pod", &victim.name], force].concat());
             }
         };
-        gaps.push(strike(&world, round, harm, |_| ()));
+        gaps.push(strike(&world, round, harm, |_| ()).longest_gap());
     }
     println!("{promise}: unavailability of the shard, {}", summary(&gaps));
     if shards >= 3 {

@@ -100,7 +100,7 @@ fn one_and_two_shards_survive_kills_and_crashed_machines() {
         // The kubelet would hold a container back for ever longer that has died before.
         let renew = |pod: &Pod| drop(world.kubectl(&["delete", "pod", &pod.name]));
         let kill = |round| strike(&world, round, |pod| world.kill_now(&pod.name), renew);
-        let gaps: Vec<_> = (0..rounds(1, 10)).map(kill).collect();
+        let gaps: Vec<_> = (0..rounds(1, 10)).map(|round| kill(round).longest_gap()).collect();
         println!("{shards}x1, container killed: {}", summary(&gaps));
         // Silence proves nothing: somebody has to vouch that the machine is off.
         let off = |pod: &Pod| {
@@ -111,7 +111,8 @@ fn one_and_two_shards_survive_kills_and_crashed_machines() {
             do_to_machine("restart", &pod.machine);
             world.kubectl(&["taint", "node", &pod.machine, &format!("{TAINT}-")]);
         };
-        let gaps: Vec<_> = (0..rounds(1, 10)).map(|round| strike(&world, round, off, on)).collect();
+        let crash = |round| strike(&world, round, off, on).longest_gap();
+        let gaps: Vec<_> = (0..rounds(1, 10)).map(crash).collect();
         println!("{shards}x1, machine crashed and tainted: {}", summary(&gaps));
         world.end();
     }

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
-use holdfast_e2e::load::beside_control;
+use holdfast_e2e::load::{TIME_OUT, beside_control};
 use holdfast_e2e::world::{PATIENCE, manifest};
 use holdfast_e2e::{Load, World, other_tag, rounds, summary};
 use serde_json::json;
@@ -22,6 +22,7 @@ fn images_roll_forward_and_back_under_load() {
         assert!(world.pods("cache").iter().zip(before).all(|(new, old)| new.uid != old.uid));
         times.push(took);
         let noise = control.longest_gap();
+        assert!(outcome.unknown == 0 || noise > TIME_OUT / 2, "not the machine's: {outcome}");
         beyond.extend(outcome.longest_gaps.iter().map(|gap| gap.saturating_sub(noise)));
         gaps.extend(outcome.longest_gaps);
     }
