@@ -1,5 +1,5 @@
 //! Promise: the chart renders with any values, tests itself, and is upgraded with its definition
-//! without a restart of any node; samples run; checkov finds nothing.
+//! without a restart of any node; its Roles suffice; samples run; checkov finds nothing.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
@@ -59,7 +59,9 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
     world.create("cache", "shards: 3");
     let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
     let present = install(&chart, values["image"]["tag"].as_str().unwrap());
-    assert!(!former.contains(" maxParallelShards:") && present.contains(" maxParallelShards:"));
+    let is_made_up = std::env::var_os("HOLDFAST_E2E_OTHER_CHART").is_none();
+    assert!(!(is_made_up && former.contains(" maxParallelShards:")));
+    assert!(present.contains(" maxParallelShards:"));
     helm(&["test", "holdfast"]);
     world.wait("the new operator offers its image", PATIENCE, || {
         world.object("cache")?["status"].get("newerNodeImage").map(drop)
@@ -68,6 +70,38 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
     assert_eq!(world.pods("cache"), before);
     assert!(before.iter().all(|pod| world.restarts_of(&pod.name) == 0));
     load.finish(&world, "cache", &[]).assert_unharmed();
+    world.end();
+}
+
+/// All other tests run with the rights of `clusterWide`.
+#[test]
+fn the_rights_of_one_namespace_do_for_a_cluster_s_whole_life() {
+    let Some(world) = World::new("namespaced") else { return };
+    let chart = in_repository("charts/holdfast");
+    let install = |values: &str| {
+        helm(&["upgrade", "holdfast", &chart, "--wait", "--reuse-values", "--set-json", values]);
+        run("kubectl", &["-n", OPERATORS, "rollout", "status", "deployment/holdfast"], None);
+    };
+    install(&format!(r#"clusterWide=false,watchNamespaces=["{}"]"#, world.namespace));
+    assert!(!helm(&["get", "manifest", "holdfast"]).contains("kind: ClusterRole"));
+    helm(&["test", "holdfast"]);
+    world.kubectl(&["create", "secret", "generic", "app", "--from-literal=password=not-told-3f9a"]);
+    world.create("cache", "shards: 2\nstorage: {size: 1Gi, retention: {whenDeleted: Delete}}");
+    let load = Load::start(&world, "cache", 2);
+    let user = json!({"name": "app", "rules": "+get ~*",
+        "passwordSecretRefs": [{"name": "app", "key": "password"}]});
+    let more = json!({"shards": 1, "image": {"tag": other_tag()}, "storage": {"size": "2Gi"},
+        "auth": {"users": [user]}, "networking": {"external": {"type": "NodePort"}}});
+    world.change("cache", more);
+    let less = json!({"external": {"type": "None"}, "networkPolicy": {"enabled": false}});
+    world.change("cache", json!({ "networking": less }));
+    load.finish(&world, "cache", &[]).assert_unharmed();
+    world.kubectl(&["delete", "rediscluster", "cache", "--timeout=120s"]);
+    assert_eq!(world.kubectl(&["get", "pods,pvc", "-o=name"]), "");
+    let operators = "--selector=app.kubernetes.io/component=operator";
+    let logs = run("kubectl", &["-n", OPERATORS, "logs", operators, "--tail=-1"], None);
+    assert!(logs.contains("cache") && !logs.contains("forbidden"), "{logs}");
+    install("clusterWide=true,watchNamespaces=[]");
     world.end();
 }
 
