@@ -32,7 +32,7 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     // New pods would start with the former cluster's passwords, which are gone a moment later.
     if let Some(secret) = observed.objects.iter().find(|fact| fact.is_left_behind) {
         let message = "it belongs to a former object of this name and is on its way out".to_owned();
-        return plan.wait(super::WaitingFor::Deletion, &format!("Secret {}", secret.name), message);
+        return plan.wait(super::WaitingFor::Secret, &format!("Secret {}", secret.name), message);
     }
     let is_protected = context.cluster.deletion_policy == DeletionPolicy::Protect;
     // Nothing is without an owner unless the finalizer holds the object back.

@@ -51,7 +51,7 @@ pub enum WaitingFor {
     NoSuchPod,
     /// A person, since a node is fenced.
     Fenced,
-    /// A Secret that the object refers to.
+    /// A Secret that the object refers to, or that a former one has left behind.
     Secret,
     /// Volumes that grow.
     Resize,

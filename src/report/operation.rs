@@ -29,7 +29,8 @@ pub(super) fn operation(
     let started_at = before.started_at.parse().map(Timestamp::as_millisecond);
     let started_at_ms = started_at.unwrap_or(now_ms / 1000 * 1000);
     // What a person can do something about, before all that only follows from it.
-    let cause = facts.waiting(NEEDS_A_PERSON).or(facts.waiting(&[WaitingFor::ProofOfDeath]));
+    let causes = [NEEDS_A_PERSON, &[WaitingFor::ProofOfDeath], &[WaitingFor::Secret]];
+    let cause = causes.into_iter().find_map(|reasons| facts.waiting(reasons));
     let waited = cause.or(plan.waiting_on.first()).map(ToString::to_string);
     let failure = outcome.failed.first().map(|(step, error)| format!("failed to {step}: {error}"));
     let mut operation = Operation {

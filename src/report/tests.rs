@@ -355,3 +355,15 @@ fn a_new_password_of_the_default_user_is_applied_when_every_node_takes_it() {
     world.state(1).password_digest = "new".into();
     assert_eq!(condition(&world.report().status, "CredentialsApplied").0, "True");
 }
+
+/// The story: the step told of pods that did not run, and not of the Secret that kept them from it.
+#[test]
+fn a_secret_that_is_waited_for_is_told_before_what_follows_from_it() {
+    let mut world = at_rest();
+    world.observed.pods[0].view = NodeView::NotAsked;
+    for (reason, about) in [(WaitingFor::PodRunning, "cache-0-0"), (WaitingFor::Secret, "Secret a")]
+    {
+        world.plan.waiting_on.push(Waiting { reason, about: about.into(), message: "no".into() });
+    }
+    assert_eq!(world.report().status.operation.unwrap().step, "Secret a: no");
+}
