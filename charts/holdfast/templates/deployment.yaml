@@ -16,7 +16,8 @@ spec:
     metadata:
       labels:
         {{- include "holdfast.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
+        {{- /* By its component the nodes' NetworkPolicies know the operator. */}}
+        {{- with omit (.Values.podLabels | default dict) "app.kubernetes.io/component" }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- with .Values.podAnnotations }}

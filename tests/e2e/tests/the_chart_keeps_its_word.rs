@@ -32,6 +32,8 @@ fn every_combination_of_values_renders_and_the_default_stays_in_its_namespace() 
             assert_eq!(rendered.contains("kind: ClusterRole"), is_wide, "{scope},{more}");
         }
     }
+    let labelled = render(r"podLabels.a=kept,podLabels.app\.kubernetes\.io/component=other");
+    assert!(labelled.contains(" a: kept") && !labelled.contains("component: other"));
     world.end();
 }
 
