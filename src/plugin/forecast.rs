@@ -184,7 +184,13 @@ impl fmt::Display for Forecast {
         };
         let (slots, size) = (self.slots_to_move, bytes(self.bytes_to_move));
         writeln!(f, "  slots   {slots} move, {size}")?;
-        writeln!(f, "  time    {time}; clients go on meanwhile")?;
+        let is_unnoticed = replaced == 0 || replicas_then > 0;
+        let meanwhile = if is_unnoticed {
+            "clients go on meanwhile"
+        } else {
+            "without replicas only by spec.update.noReplica Proceed, and each shard is down in turn"
+        };
+        writeln!(f, "  time    {time}; {meanwhile}")?;
         self.notes.iter().try_for_each(|note| writeln!(f, "  note    {note}"))
     }
 }
@@ -233,6 +239,9 @@ mod tests {
             forecast(&three_shards(), serde_json::from_value(spec).unwrap()).seconds
         };
         assert_eq!([1, 3, 8].map(seconds), [6 * 57, 2 * 57, 2 * 57]);
+        let alone = json!({"shards": 3, "replicasPerShard": 0, "image": {"tag": "2"}});
+        let told = forecast(&three_shards(), serde_json::from_value(alone).unwrap()).to_string();
+        assert!(told.contains("is down") && !told.contains("go on"), "{told}");
     }
 
     #[test]
