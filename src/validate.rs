@@ -251,7 +251,7 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
             .then(|| annotation(object, ANNOTATION_APPROVED)),
         fenced: fenced_pods(object),
         wished_primary: Some(annotation(object, ANNOTATION_FAILOVER)).filter(|pod| !pod.is_empty()),
-        chosen_primaries: names(&annotation(object, ANNOTATION_CHOSEN)),
+        chosen_primaries: chosen_primaries(object),
         failback: spec.failover.failback,
         rebalance: spec.rebalance.policy,
         tolerance_percent: spec.rebalance.tolerance_percent,
@@ -321,6 +321,11 @@ fn annotation(object: &RedisCluster, name: &str) -> String {
 /// dress are taken for what they mean: a fence that is not seen costs what somebody looks at.
 pub(crate) fn fenced_pods(object: &RedisCluster) -> BTreeSet<String> {
     names(&annotation(object, crate::api::ANNOTATION_FENCED))
+}
+
+/// The pods that lead since a person has asked for it, as the operator has noted them.
+pub(crate) fn chosen_primaries(object: &RedisCluster) -> BTreeSet<String> {
+    names(&annotation(object, ANNOTATION_CHOSEN))
 }
 
 fn names(text: &str) -> BTreeSet<String> {

@@ -231,6 +231,11 @@ pub fn path_in_dir(config: &Config, name: &str) -> PathBuf {
     PathBuf::from(config.text(Name::Dir)).join(name)
 }
 
+/// Path of the snapshot file.
+pub fn snapshot_path(config: &Config) -> PathBuf {
+    path_in_dir(config, config.text(Name::Dbfilename))
+}
+
 /// Path of the `has-data` mark, beside nodes.conf.
 pub fn mark_path(config: &Config) -> PathBuf {
     let nodes_conf = path_in_dir(config, config.text(Name::ClusterConfigFile));

@@ -2,6 +2,7 @@
 //!
 //! Identity, network, configuration and budgets come before StatefulSets. An object is applied
 //! when its wish has changed, or when somebody else has changed what the operator wants.
+//! Nothing is applied while a Secret of a former object of this name is still there.
 //! Not known here: the number of pods that a shard may shrink to (`replicas.rs`), and when a
 //! StatefulSet may go (`scale.rs`).
 

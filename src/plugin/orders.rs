@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep};
 use super::status::in_one_line;
 use super::{PluginError, Session, api_error};
 use crate::api::{
-    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_FENCED,
-    ANNOTATION_REBALANCE, ANNOTATION_RESTART, PrimaryUpdate, RedisCluster, RedisClusterStatus,
+    ANNOTATION_APPROVED, ANNOTATION_FAILOVER, ANNOTATION_FENCED, ANNOTATION_REBALANCE,
+    ANNOTATION_RESTART, PrimaryUpdate, RedisCluster, RedisClusterStatus,
 };
 use crate::resources::parse_pod_name;
 use crate::terminal::Printer;
-use crate::validate::fenced_pods;
+use crate::validate::{chosen_primaries, fenced_pods};
 
 /// Time between two looks at the object.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
@@ -62,11 +62,9 @@ pub(super) async fn failover(
 
 /// Where the status is too short to name the pod, the operator's note of the choice has to do.
 fn has_taken_over(cluster: &RedisCluster, status: &RedisClusterStatus, pod: &str) -> bool {
-    let annotations = cluster.annotations();
     let mut replicas = status.shard_status.iter().flat_map(|shard| &shard.replicas);
-    let is_chosen =
-        annotations.get(ANNOTATION_CHOSEN).is_some_and(|all| all.split(',').any(|one| one == pod));
-    !annotations.contains_key(ANNOTATION_FAILOVER)
+    let is_chosen = chosen_primaries(cluster).contains(pod);
+    !cluster.annotations().contains_key(ANNOTATION_FAILOVER)
         && (leads(status, pod) || is_chosen && replicas.all(|replica| replica.pod != pod))
 }
 
@@ -273,6 +271,7 @@ async fn follow(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::ANNOTATION_CHOSEN;
 
     #[test]
     fn a_fence_leaves_the_fences_of_others_alone() {

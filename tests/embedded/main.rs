@@ -1,5 +1,6 @@
 //! The operator's own program against the embedded API: many clusters, a large one, an API server
-//! that fails, two leaders. Each commit tries a small size; `tests/claims` the whole.
+//! that fails, two leaders, an object made anew. Each commit tries a small size; `tests/claims` the
+//! whole.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 

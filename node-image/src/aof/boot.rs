@@ -24,7 +24,7 @@ use super::{mark, names, save};
 use crate::commands::Origin;
 use crate::config::Name;
 use crate::core::Core;
-use crate::disk::{ToDisk, mark_path, path_in_dir};
+use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::functions::Existing;
 use crate::messages::ToBus;
 use crate::replication;
@@ -117,7 +117,7 @@ fn source(core: &Core) -> Result<(Option<Manifest>, Option<Loader>), BootError> 
     let counts =
         core.config.yes(Name::Appendonly) || core.is_cluster() && set::outdates_snapshot(&names);
     if !counts {
-        let snapshot = path_in_dir(&core.config, core.config.text(Name::Dbfilename));
+        let snapshot = snapshot_path(&core.config);
         let limits = core.store.limits();
         return Ok((None, snapshot.is_file().then(|| Loader::of_snapshot(snapshot, limits))));
     }
@@ -137,7 +137,7 @@ fn options(core: &Core) -> LoadOptions {
 
 /// Reads the snapshot file in one go (DEBUG RELOAD), over what is in the store.
 pub(crate) fn reload_snapshot(core: &mut Core, over: Over) -> Result<(), BootError> {
-    let path = path_in_dir(&core.config, core.config.text(Name::Dbfilename));
+    let path = snapshot_path(&core.config);
     let loader = Loader::of_snapshot(path, core.store.limits());
     read(core, loader, over, &mut |_| {}).map(drop)
 }

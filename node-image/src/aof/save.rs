@@ -16,7 +16,7 @@ use crate::config::{Config, Name};
 use crate::core::Core;
 use crate::disk::encoder::{Pace, Target};
 use crate::disk::snapshot::{self, Parts, Purpose};
-use crate::disk::{ToDisk, durable, path_in_dir};
+use crate::disk::{ToDisk, durable, path_in_dir, snapshot_path};
 use crate::replication;
 
 /// A save point is not tried again before this long after a failure.
@@ -91,7 +91,7 @@ impl SaveState {
 }
 
 fn plan(core: &mut Core) -> Save {
-    let path = path_in_dir(&core.config, core.config.text(Name::Dbfilename));
+    let path = snapshot_path(&core.config);
     Save {
         temporary: durable::temporary_beside(&path),
         path,
@@ -113,7 +113,7 @@ pub fn remove_temporary(config: &Config) {
 
 /// Removes what snapshots have written that a crash cut short.
 pub(super) fn remove_abandoned(config: &Config) {
-    let path = path_in_dir(config, config.text(Name::Dbfilename));
+    let path = snapshot_path(config);
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let begin = format!("{stem}.{BACKGROUND}");
     let directory = path.parent().unwrap_or(Path::new("."));
@@ -272,14 +272,13 @@ fn saved(core: &mut Core, changes: u64, ok: bool) {
 }
 
 /// A start would soon find nothing of the data, and the next save point may be an hour away or,
-/// without writes, never come. Only for nodes that follow their file, since all copies of a shard
-/// come into this state together; others save when Redis would.
+/// without writes, never come. Only for nodes that follow their file, as the operator's do; others
+/// save when Redis would.
 pub(super) fn soon(core: &mut Core) {
     // A start that finds nothing is lame. One that finds an empty snapshot would serve that, and
     // wipe its replicas of all that has come since: it is written only to replace an older one.
-    let is_worth_it = !core.store.is_empty()
-        || path_in_dir(&core.config, core.config.text(Name::Dbfilename)).exists();
-    core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile) && is_worth_it;
+    let is_worth_it = || !core.store.is_empty() || snapshot_path(&core.config).exists();
+    core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile) && is_worth_it();
 }
 
 /// Begins a snapshot when a save point is reached.

@@ -1,4 +1,4 @@
-//! Nodes of which some have seen the default user's new password, and some have not.
+//! Passwords that change while nodes run: some have seen the new one, and some have not.
 
 use std::time::UNIX_EPOCH;
 

@@ -11,7 +11,7 @@ use super::traced::{CALLS, Faulty, obstacle};
 const ALWAYS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
 /// Follows the primary and has its data.
-fn synchronise(replica: &Server, primary: &Server) {
+pub fn synchronise(replica: &Server, primary: &Server) {
     assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
     until("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
 }

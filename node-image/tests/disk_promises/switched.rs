@@ -1,8 +1,12 @@
 //! The append-only file of a cluster's node is switched off, and on again later: what it had before
-//! is older than what the node has held since.
+//! is older than what the node has held since. And the first snapshot of one that keeps no file.
 
+use super::first_base::synchronise;
 use super::lame::one_node;
 use super::servers::{Server, until};
+
+/// As the operator's nodes with snapshots, none of whose save points a test reaches.
+const SAVES_RARELY: &[&str] = &["--follow-config-file", "yes", "--save", "3600 1"];
 
 /// A node whose file has `k` as `old`, and that keeps none any more.
 fn switched_off(root: &std::path::Path) -> Server {
@@ -114,9 +118,8 @@ fn it_saves_at_once_when_it_has_got_all_its_data_from_another() {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &[]);
     assert_eq!(primary.ask("SET k sent"), "OK");
-    let mut replica =
-        Server::ours(root.path(), &["--follow-config-file", "yes", "--save", "3600 1"]);
-    assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
+    let mut replica = Server::ours(root.path(), SAVES_RARELY);
+    synchronise(&replica, &primary);
     until("it has saved", || (replica.info("rdb_saves") == "1").then_some(()));
     replica.kill();
     replica.restart();
@@ -129,13 +132,11 @@ fn a_synchronisation_without_keys_is_saved_only_where_an_older_snapshot_lies() {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &[]);
     let [new, used] = [false, true].map(|has_saved| {
-        let replica =
-            Server::ours(root.path(), &["--follow-config-file", "yes", "--save", "3600 1"]);
+        let replica = Server::ours(root.path(), SAVES_RARELY);
         if has_saved {
             assert_eq!([replica.ask("SET k old"), replica.ask("SAVE")], ["OK", "OK"]);
         }
-        assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).starts_with("OK"));
-        until("the link is up", || (replica.info("master_link_status") == "up").then_some(()));
+        synchronise(&replica, &primary);
         replica
     });
     until("the later one has saved", || (used.info("rdb_saves") == "2").then_some(()));

@@ -1,5 +1,5 @@
-//! Promise: a deleted object leaves nothing but the volumes that its policy keeps; and replicas
-//! go up and down without touching the primary.
+//! Promise: a deleted object leaves nothing but the volumes that its policy keeps, and its
+//! successor gets none of its Secrets; replicas go up and down without touching the primary.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
