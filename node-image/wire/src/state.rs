@@ -67,6 +67,11 @@ pub struct NodeState {
     pub keys: u64,
     /// Bytes of memory used by the data set.
     pub used_bytes: u64,
+    /// The file system that holds the data directory. None from nodes that do not report it.
+    pub volume: Option<VolumeState>,
+    /// The disk error for which the node refuses writes, or could not write its last snapshot or
+    /// nodes.conf; empty when there is none.
+    pub disk_fault: String,
     /// Replicas that are connected and in sync, by node id (primary only).
     pub synced_replicas: Vec<String>,
     /// What `users-file` names as its revision, once its users are in force;
@@ -102,6 +107,19 @@ pub struct NodeState {
     pub external: Option<String>,
     /// Everybody this node knows, without itself and without nodes in handshake.
     pub peers: Vec<PeerState>,
+}
+
+/// Space on the file system that holds a node's data directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct VolumeState {
+    /// Size of the file system.
+    pub capacity_bytes: u64,
+    /// Bytes that the node can still write.
+    pub available_bytes: u64,
+    /// Estimated size of the next snapshot or append-only base, which is written before the
+    /// previous one is deleted; 0 for a node without persistence.
+    pub rewrite_bytes: u64,
 }
 
 /// A certificate that is in force.
