@@ -17,6 +17,7 @@
 mod answer;
 mod at_core;
 mod carry;
+mod departed;
 mod links;
 mod orders;
 mod published;

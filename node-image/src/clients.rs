@@ -4,6 +4,7 @@
 //! client that was put there, so that an id of a client that is gone finds nobody. Not known here:
 //! reading, writing, commands.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_cluster::Door;
@@ -307,6 +308,7 @@ impl Client {
 pub struct Clients {
     places: Vec<Option<Box<Client>>>,
     free: Vec<usize>,
+    serials: HashMap<u64, ClientId>,
     next_serial: u64,
     connected: usize,
     /// Sum of what all of them cost when they were last counted.
@@ -323,6 +325,7 @@ impl Clients {
         self.next_serial += 1;
         let place = self.free.pop().unwrap_or(self.places.len());
         let id = ClientId { place, serial: self.next_serial };
+        self.serials.insert(id.serial, id);
         if socket.is_some() {
             self.connected += 1;
         }
@@ -348,6 +351,7 @@ impl Clients {
         self.get(id)?;
         let client = self.places.get_mut(id.place)?.take()?;
         self.free.push(id.place);
+        self.serials.remove(&id.serial);
         self.counted_bytes -= client.counted_bytes;
         self.claims -= client.claims;
         if client.socket.is_some() {
@@ -380,7 +384,8 @@ impl Clients {
 
     /// Id of the client with that serial number.
     pub fn by_serial(&self, serial: u64) -> Option<ClientId> {
-        self.iter().find(|client| client.id.serial == serial).map(|client| client.id)
+        let client = self.get(*self.serials.get(&serial)?)?;
+        client.socket.is_some().then_some(client.id)
     }
 
     /// All clients with a socket.

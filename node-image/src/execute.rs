@@ -32,8 +32,8 @@ use crate::monitor::Source;
 pub(crate) use checks::is_admitted;
 pub(crate) use input::{go_on, let_go_on};
 pub(crate) use stream::Stream;
-pub(crate) use unblock::forget;
 pub use unblock::{count_waiting, expire_blocked, serve_touched, unblock};
+pub(crate) use unblock::{forget, redirect_blocked};
 
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -259,7 +259,7 @@ fn finish(
 }
 
 fn place_block(core: &mut Core, id: ClientId, blocked: Blocked) {
-    core.blocked.add(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
+    core.blocked.add_command(id, &blocked);
     if let Some(client) = core.clients.get_mut(id) {
         client.blocked = Some(Box::new(blocked));
     }

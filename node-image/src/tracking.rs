@@ -18,6 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use holdfast_wire::resp::{Protocol, ReplyBuf};
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use crate::clients::{Client, ClientId};
 use crate::commands::spec::KeyUse;
@@ -35,6 +36,8 @@ const DROPPED_AT_ONCE: usize = 100;
 /// What a key of the table costs beside its bytes, and what a reader of it costs.
 const KEY_BYTES: usize = 80;
 const READER_BYTES: usize = 24;
+/// What the smallest table of a slot costs.
+const SLOT_BYTES: usize = 256;
 
 /// How one client tracks.
 #[derive(Debug, Clone, Default)]
@@ -67,7 +70,9 @@ struct Broadcast {
 /// Who is to be told of what.
 #[derive(Debug, Default)]
 pub struct TrackingTable {
-    readers: HashMap<Vec<u8>, BTreeSet<ClientId>>,
+    /// By slot, so that a slot that leaves costs only its own keys. No inner map is empty.
+    readers: HashMap<Slot, HashMap<Vec<u8>, BTreeSet<ClientId>>>,
+    key_count: usize,
     reader_count: usize,
     key_bytes: usize,
     prefixes: BTreeMap<Vec<u8>, Broadcast>,
@@ -82,12 +87,15 @@ pub struct TrackingTable {
 impl TrackingTable {
     /// Keys that somebody has read.
     pub fn key_count(&self) -> usize {
-        self.readers.len()
+        self.key_count
     }
 
     /// What the table takes, about.
     pub fn bytes(&self) -> usize {
-        self.key_bytes + self.readers.len() * KEY_BYTES + self.reader_count * READER_BYTES
+        self.key_bytes
+            + self.readers.len() * SLOT_BYTES
+            + self.key_count * KEY_BYTES
+            + self.reader_count * READER_BYTES
     }
 
     /// Pairs of a key and a reader.
@@ -111,18 +119,26 @@ impl TrackingTable {
     }
 
     fn remember(&mut self, key: &[u8], id: ClientId) {
-        let readers = match self.readers.get_mut(key) {
+        let keys = self.readers.entry(key_slot(key)).or_default();
+        let readers = match keys.get_mut(key) {
             Some(readers) => readers,
             None => {
                 self.key_bytes += key.len();
-                self.readers.entry(key.to_vec()).or_default()
+                self.key_count += 1;
+                keys.entry(key.to_vec()).or_default()
             }
         };
         self.reader_count += usize::from(readers.insert(id));
     }
 
     fn forget(&mut self, key: &[u8]) -> BTreeSet<ClientId> {
-        let Some(readers) = self.readers.remove(key) else { return BTreeSet::new() };
+        let slot = key_slot(key);
+        let Some(keys) = self.readers.get_mut(&slot) else { return BTreeSet::new() };
+        let Some(readers) = keys.remove(key) else { return BTreeSet::new() };
+        if keys.is_empty() {
+            self.readers.remove(&slot);
+        }
+        self.key_count -= 1;
         self.key_bytes -= key.len();
         self.reader_count -= readers.len();
         readers
@@ -243,6 +259,7 @@ impl Core {
     /// All keys are gone: everybody who tracks is told so.
     pub fn invalidate_all(&mut self) {
         self.tracking.readers.clear();
+        self.tracking.key_count = 0;
         self.tracking.reader_count = 0;
         self.tracking.key_bytes = 0;
         for id in self.tracking.clients.clone() {
@@ -278,15 +295,39 @@ impl Core {
     /// Makes the table as small as it must be; what leaves it counts as changed.
     pub fn bound_tracking_table(&mut self) {
         let max = self.config.size(Name::TrackingTableMaxKeys);
-        if max == 0 || self.tracking.readers.len() <= max {
+        if max == 0 || self.tracking.key_count <= max {
             self.tracking.pressure = 0;
             return;
         }
         self.tracking.pressure += 1;
-        let surplus = self.tracking.readers.len() - max;
+        let surplus = self.tracking.key_count - max;
         let count = surplus.min(DROPPED_AT_ONCE.saturating_mul(self.tracking.pressure));
-        let dropped: Vec<Vec<u8>> = self.tracking.readers.keys().take(count).cloned().collect();
-        for key in dropped {
+        let keys = self.tracking.readers.values().flat_map(HashMap::keys);
+        self.drop_tracked(keys.take(count).cloned().collect());
+    }
+
+    /// Writes to these slots may happen elsewhere from now on, so that no copy of their keys can be
+    /// trusted, not even of an absent one. In broadcast mode the keys that a client has are not
+    /// known: it is told to drop them all.
+    pub(crate) fn invalidate_slots(&mut self, slots: &SlotSet) {
+        if slots.is_empty() {
+            return;
+        }
+        for slot in slots.iter() {
+            if let Some(keys) = self.tracking.readers.get(&slot) {
+                self.drop_tracked(keys.keys().cloned().collect());
+            }
+        }
+        let broadcasts = self.tracking.prefixes.values();
+        let clients: BTreeSet<_> = broadcasts.flat_map(|one| &one.clients).copied().collect();
+        for id in clients {
+            self.send_invalidation(id, None);
+        }
+    }
+
+    /// Takes keys out of the table, and tells their readers as if they had changed.
+    fn drop_tracked(&mut self, keys: Vec<Vec<u8>>) {
+        for key in keys {
             for id in self.tracking.forget(&key) {
                 let tracking = self.clients.get(id).and_then(|c| c.tracking.as_deref());
                 if tracking.is_some_and(|tracking| !tracking.broadcast) {

@@ -5,13 +5,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_cluster::{CommandFacts, Door, Millis, Pause, Published, RoleChange, SlotMap};
-use holdfast_wire::slot::{Slot, key_slot};
+use holdfast_cluster::{CommandFacts, Millis, Pause, Published, RoleChange, SlotMap};
+use holdfast_wire::slot::Slot;
 use holdfast_wire::state::BootState;
 
 use super::{FromBus, ToBus};
-use crate::clients::ClientId;
-use crate::commands::CommandError;
 use crate::config::Name;
 use crate::core::Core;
 use crate::{aof, execute, leave, migration, replication, shutdown};
@@ -81,8 +79,8 @@ pub(crate) fn facts(core: &Core, slots: impl Iterator<Item = Slot>) -> CommandFa
 
 fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     migration::lost::before_routing(core, &map);
-    let was_lame = std::mem::replace(&mut core.routing, map).lame;
-    if was_lame && !core.routing.lame && core.routing.my_primary.is_none() {
+    let before = std::mem::replace(&mut core.routing, map);
+    if before.lame && !core.routing.lame && core.routing.my_primary.is_none() {
         aof::mark::on_loss_accepted(core);
     }
     migration::on_routing(core);
@@ -90,7 +88,8 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
         leave::give_up(core);
     }
     say_lame(core);
-    redirect_blocked(core);
+    execute::redirect_blocked(core);
+    super::departed::on_routing(core, &before);
     core.end_stray_subscriptions();
 }
 
@@ -100,34 +99,6 @@ fn say_lame(core: &Core) {
         (true, BootState::Loading | BootState::Ready) => core.shared.set_boot(BootState::Lame),
         (false, BootState::Lame) => core.shared.set_boot(BootState::Ready),
         _ => {}
-    }
-}
-
-/// A client that waits for keys of a slot that went elsewhere would wait for ever.
-fn redirect_blocked(core: &mut Core) {
-    if core.blocked.is_empty() {
-        return;
-    }
-    let routing = Arc::clone(&core.routing);
-    let stray = |key: &[u8], door: Door| {
-        let slot = key_slot(key);
-        let owner = routing.owner(slot);
-        match owner {
-            Some(owner) if owner.id == routing.my_id && routing.ok => None,
-            Some(owner) if routing.ok => Some(format!("MOVED {slot} {}", owner.address(door))),
-            _ => Some("CLUSTERDOWN The cluster is down".to_owned()),
-        }
-    };
-    let astray: Vec<(ClientId, String)> = core
-        .clients
-        .iter()
-        .filter_map(|client| {
-            let blocked = client.blocked.as_ref()?;
-            Some((client.id, stray(blocked.block.keys.first()?, client.door())?))
-        })
-        .collect();
-    for (id, text) in astray {
-        execute::unblock(core, id, Some(&CommandError::text(text)));
     }
 }
 
@@ -165,6 +136,7 @@ fn flush_all(core: &mut Core) {
 mod tests {
     use holdfast_store::store::Store;
     use holdfast_store::{HashSeed, StoreConfig};
+    use holdfast_wire::slot::key_slot;
 
     use super::*;
     use crate::core::tests::{connect, core, say, set};

@@ -1,13 +1,17 @@
 //! Commands that waited for keys run again.
 //!
-//! A unit of work may touch keys that clients wait for. Once it is over, each of those clients'
-//! commands is run again, the one that waited longest first, each as a unit of its own; what they
-//! touch may wake others. A command that still finds nothing keeps its place in the queue. Not
-//! known here: what the commands do.
+//! A unit of work may touch keys that clients wait for. Once it is over, those clients' commands
+//! are run again, the one that waited longest first, each as a unit of its own; what they touch may
+//! wake others. A command that still finds nothing keeps its place, and those behind it in its lane
+//! are not run. Not known here: what the commands do.
 
+use holdfast_cluster::{Access, Down, Presence, Route};
+use holdfast_store::Value;
 use holdfast_wire::resp::{Mark, ReplyBuf};
+use holdfast_wire::slot::key_slot;
 
 use super::{Call, close_reply, open_reply, run, write_timeout_reply};
+use crate::blocked::Lane;
 use crate::clients::ClientId;
 use crate::commands::{CommandError, Origin, Outcome};
 use crate::core::Core;
@@ -22,10 +26,88 @@ pub fn serve_touched(core: &mut Core) {
         return;
     }
     for _ in 0..ROUNDS_MAX {
-        let Some((_, waiting)) = core.blocked.next_touched() else { return };
-        for id in waiting {
-            run_again(core, id);
+        let Some(key) = core.blocked.pop_touched() else { return };
+        let mut exhausted = None;
+        loop {
+            let next = core.blocked.waiters_of(&key, exhausted.clone()).next();
+            let Some((lane, id)) = next.map(|(lane, id)| (lane.clone(), id)) else { break };
+            if !serve(core, id, &lane, &key) {
+                exhausted = Some(lane);
+            }
         }
+    }
+}
+
+/// Offers a key to the first client of a lane. True when the client waits no longer.
+fn serve(core: &mut Core, id: ClientId, lane: &Lane, (db, key): &(usize, Vec<u8>)) -> bool {
+    let value = core.store.get_quietly(*db, key, core.now_ms);
+    let is_absent = value.is_none();
+    // Run for an empty key, a command could take from another of its keys, out of turn.
+    let is_worth_running = match lane {
+        Lane::List => matches!(value, Some(Value::List(_))),
+        Lane::SortedSet => matches!(value, Some(Value::SortedSet(_))),
+        Lane::Stream | Lane::Group(_) => true,
+    };
+    // The key may have expired just now.
+    core.end_unit();
+    if !is_worth_running {
+        return false;
+    }
+    if core.clients.get(id).is_some_and(|client| client.close_now) {
+        // What it took would be lost with its connection.
+        forget(core, id);
+        return true;
+    }
+    if is_absent && let Some(error) = redirection_of_migrated(core, id, key) {
+        return unblock(core, id, Some(&error));
+    }
+    run_again(core, id)
+}
+
+/// Where a client must go whose key has just left a slot that is marked MIGRATING.
+fn redirection_of_migrated(core: &Core, id: ClientId, key: &[u8]) -> Option<CommandError> {
+    if !core.is_cluster() || core.routing.migrating_to(key_slot(key)).is_none() {
+        return None;
+    }
+    let blocked = core.clients.get(id)?.blocked.as_ref()?;
+    let is_here = |key: &Vec<u8>| {
+        core.store.entry_bytes(blocked.db, key).is_some() || core.migrations.locks.is_suspect(key)
+    };
+    let presence = match blocked.block.keys.as_slice() {
+        [_] if core.migrations.locks.is_suspect(key) => Presence::All,
+        keys if keys.iter().any(is_here) => Presence::Some,
+        _ => Presence::None,
+    };
+    redirection(core, id, presence)
+}
+
+/// The error for a blocked client that this node cannot serve, given which of its keys are here.
+fn redirection(core: &Core, id: ClientId, presence: Presence) -> Option<CommandError> {
+    let client = core.clients.get(id)?;
+    let blocked = client.blocked.as_ref()?;
+    let slot = key_slot(blocked.block.keys.first()?);
+    let access = Access {
+        // Without ASKING it would not have begun to wait for a slot that is being imported.
+        asking: true,
+        readonly_client: client.readonly,
+        write: blocked.command.is_write(),
+        ..Access::default()
+    };
+    let route = if core.routing.ok {
+        core.routing.route(slot, access, || presence)
+    } else {
+        // Even where reads are allowed: the write that it waits for is not.
+        Route::Down(Down::Cluster)
+    };
+    route.error(slot, client.door()).map(CommandError::text)
+}
+
+/// The routing has changed: a client that waits for a slot that went elsewhere would wait for ever.
+pub(crate) fn redirect_blocked(core: &mut Core) {
+    let redirected = |id| Some((id, redirection(core, id, Presence::All)?));
+    let astray: Vec<_> = core.blocked.clients().filter_map(redirected).collect();
+    for (id, error) in astray {
+        unblock(core, id, Some(&error));
     }
 }
 
@@ -45,9 +127,10 @@ pub(super) fn serve_touched_within(core: &mut Core, id: ClientId, reply: &mut Re
     true
 }
 
-fn run_again(core: &mut Core, id: ClientId) {
-    let Some(client) = core.clients.get_mut(id) else { return };
-    let Some(blocked) = client.blocked.take() else { return };
+/// True when the client waits no longer.
+fn run_again(core: &mut Core, id: ClientId) -> bool {
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    let Some(blocked) = client.blocked.take() else { return false };
     let args: Vec<&[u8]> = blocked.args.iter().map(Vec::as_slice).collect();
     let (db, command) = (blocked.db, blocked.command);
     core.current_slot =
@@ -58,8 +141,7 @@ fn run_again(core: &mut Core, id: ClientId) {
         if let Some(client) = core.clients.get_mut(id) {
             client.blocked = Some(blocked);
         }
-        unblock(core, id, Some(&error));
-        return;
+        return unblock(core, id, Some(&error));
     }
     let mut reply = open_reply(core, id);
     let mark = reply.mark();
@@ -76,10 +158,11 @@ fn run_again(core: &mut Core, id: ClientId) {
         if let Some(client) = core.clients.get_mut(id) {
             client.blocked = Some(blocked);
         }
-        return;
+        return false;
     }
     core.blocked.remove(id, db, &blocked.block.keys, blocked.block.deadline_ms);
     core.to_resume.push(id);
+    true
 }
 
 /// Clients whose time is over get their timeout reply.
@@ -135,3 +218,6 @@ pub(crate) fn forget(core: &mut Core, id: ClientId) {
         core.blocked.remove(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
     }
 }
+
+#[cfg(test)]
+mod tests;
