@@ -49,6 +49,7 @@ pub(crate) mod import;
 mod job;
 pub(crate) mod jobs;
 mod keys;
+mod libraries;
 mod line;
 pub(crate) mod lost;
 mod mover;
@@ -434,7 +435,8 @@ fn clear_strays(core: &mut Core) {
 /// Before a command runs: true when it would change a key that is on its way, or belongs to slots
 /// that are just changing hands, and must wait.
 pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
-    (is_handing_over(core) && flushes(core, id, command))
+    (is_handing_over(core) && runs_any(core, id, command, changes_all))
+        || (core.migrations.exports.closes_any() && runs_any(core, id, command, changes_libraries))
         || (!core.migrations.locks.is_empty() && keys::writes_locked(core, id, command, args))
         || export::must_wait(core, id, command, args)
 }
@@ -444,12 +446,16 @@ fn changes_all(command: &Command) -> bool {
     matches!(command.name, "flushall" | "flushdb" | "swapdb")
 }
 
-fn flushes(core: &Core, id: ClientId, command: &Command) -> bool {
+/// True for FUNCTION LOAD and its kin: once the slots are closed, the target would miss the change.
+fn changes_libraries(command: &Command) -> bool {
+    command.container == "function" && command.is_write()
+}
+
+/// True when the command, or the transaction that it executes, is of that kind.
+fn runs_any(core: &Core, id: ClientId, command: &Command, is_kind: fn(&Command) -> bool) -> bool {
     match core.clients.get(id).and_then(|client| client.multi.as_ref()) {
-        Some(multi) => {
-            command.name == "exec" && multi.queued.iter().any(|(one, _)| changes_all(one))
-        }
-        None => changes_all(command),
+        Some(multi) => command.name == "exec" && multi.queued.iter().any(|(one, _)| is_kind(one)),
+        None => is_kind(command),
     }
 }
 

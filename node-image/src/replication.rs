@@ -26,6 +26,7 @@ mod handshake;
 pub mod history;
 pub mod info;
 pub mod link;
+pub(crate) mod members;
 pub mod own_keys;
 pub mod receive;
 pub mod rest;
@@ -438,7 +439,7 @@ fn report(core: &mut Core) {
     stats.lag_bytes.set(lag as i64);
     stats.owes_file.set(i64::from(crate::aof::owes_file(core)));
     stats.replicas.set(core.replication.feed.len() as i64);
-    stats.synced_replicas.set(core.replication.feed.count_online() as i64);
+    stats.synced_replicas.set(facts.synced_replicas.len() as i64);
     core.replication.reported_ms = core.now_ms;
     core.replication.reported = fingerprint(core);
     core.to_bus.send(ToBus::Replication(facts));

@@ -13,6 +13,7 @@ use holdfast_wire::id::NodeId;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::core::Core;
 use crate::migration::import;
+use crate::replication::{info, members};
 
 const SUB: Command = Command {
     container: "holdfast",
@@ -71,6 +72,22 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Says that the slots which came by this connection will come by no other.",
         handler: abandon,
+        ..SUB
+    },
+    Command {
+        name: "wait-replica",
+        arity: 3,
+        complexity: "O(N) where N is the number of replicas",
+        summary: "Waits until a replica that belongs to this shard has all writes.",
+        handler: super::wait::wait_member,
+        ..SUB
+    },
+    Command {
+        name: "replicas",
+        arity: 2,
+        complexity: "O(N) where N is the number of replicas",
+        summary: "Lists the connected replicas that belong to this shard, in the format of INFO.",
+        handler: replicas,
         ..SUB
     },
     Command {
@@ -133,6 +150,14 @@ fn resume(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 fn abandon(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     import::abandon(ctx.core, ctx.client)?;
     ctx.reply.ok();
+    Ok(Outcome::Done)
+}
+
+/// `HOLDFAST REPLICAS`.
+fn replicas(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
+    let mut lines = String::new();
+    info::append_replicas(ctx.core, members::connected(ctx.core), &mut lines);
+    ctx.reply.bulk_str(&lines);
     Ok(Outcome::Done)
 }
 

@@ -55,6 +55,14 @@ fn wait_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandErr
     begin(ctx, Wanted::Received { replicas }, timeout_ms)
 }
 
+/// `HOLDFAST WAIT-REPLICA timeout`: like `WAIT 1 timeout`, for the members of this shard.
+pub(super) fn wait_member(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    if ctx.core.replication.is_replica() {
+        return Err(CommandError::new("ERR this node is a replica: ask its primary"));
+    }
+    begin(ctx, Wanted::Member, timeout_ms(args.get(2))?)
+}
+
 /// `WAITAOF numlocal numreplicas timeout`
 fn wait_aof(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let number = |at: usize| args.get(at).and_then(|arg| parse_i64(arg));

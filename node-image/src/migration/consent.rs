@@ -7,6 +7,7 @@
 //!
 //! Both take moments as a rule, and minutes when a replica is just syncing; meanwhile the slots are
 //! served here and the stream flows on. Nobody waits for a replica that the majority calls failed.
+//! A PSYNC client that is no member of the shard counts on neither side.
 //! Not known here: what follows (`transfer.rs`).
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use holdfast_wire::slot::SlotSet;
 
 use super::KeyOrder;
 use super::job::{JobError, LOOK_EVERY, Road, connect};
-use super::peer::{Peer, PeerError};
+use super::peer::{Peer, PeerError, is_disabled};
 use super::told::Heard;
 
 /// How long replicas may make no progress before the job fails.
@@ -58,17 +59,49 @@ fn has_replica(road: &Road, id: NodeId) -> bool {
 pub(super) struct Second {
     asked: Option<Question>,
     had_all: Option<Instant>,
-    /// It had everything in a moment.
-    pub(super) is_quick: bool,
+    /// It had everything in a moment, by this kind of question.
+    quick: Option<Counting>,
+}
+
+/// Whom the target counts as a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Counting {
+    /// The members of its shard.
+    Members,
+    /// Every PSYNC client. A target of version 0.1.0 offers nothing else.
+    Connections,
+}
+
+impl Counting {
+    /// The request that waits until one of them has everything.
+    fn wait(self, timeout_ms: &str) -> [&str; 3] {
+        match self {
+            Self::Members => ["HOLDFAST", "WAIT-REPLICA", timeout_ms],
+            Self::Connections => ["WAIT", "1", timeout_ms],
+        }
+    }
+
+    /// The request that lists them.
+    fn list(self) -> [&'static str; 2] {
+        match self {
+            Self::Members => ["HOLDFAST", "REPLICAS"],
+            Self::Connections => ["INFO", "replication"],
+        }
+    }
 }
 
 /// A thread asks; it ends soon after nobody wants to know any more.
 struct Question {
-    answer: Receiver<Result<Duration, &'static str>>,
+    answer: Receiver<Result<(Duration, Counting), &'static str>>,
     _wanted: Arc<()>,
 }
 
 impl Second {
+    /// The request that waits for the replica once more, if it was quick before.
+    pub(super) fn quick_wait<'a>(&self, timeout_ms: &'a str) -> Option<[&'a str; 3]> {
+        self.quick.map(|counting| counting.wait(timeout_ms))
+    }
+
     /// True when a replica has what has come, or there is none. Otherwise somebody is being asked;
     /// `prepare` runs before that.
     pub(super) fn has_all(
@@ -92,8 +125,8 @@ impl Second {
         match question.answer.try_recv() {
             Err(TryRecvError::Empty) => return Ok(false),
             Err(TryRecvError::Disconnected) => {}
-            Ok(Ok(took)) => {
-                self.is_quick = took < QUICK;
+            Ok(Ok((took, counting))) => {
+                self.quick = (took < QUICK).then_some(counting);
                 self.had_all = Some(Instant::now());
             }
             Ok(Err(reason)) => return Err(not_handed_over(reason)),
@@ -126,16 +159,22 @@ fn await_replica(
     road: &Road,
     target: NodeId,
     wanted: &Weak<()>,
-) -> Option<Result<Duration, &'static str>> {
+) -> Option<Result<(Duration, Counting), &'static str>> {
+    let mut counting = Counting::Members;
     let (mut peer, mut before, mut since) = (None, BTreeMap::new(), Instant::now());
     while wanted.strong_count() > 0 {
-        match look(road, target, &mut peer) {
-            Ok(Look::HasAll(took)) => return Some(Ok(took)),
+        match look(road, target, counting, &mut peer) {
+            Ok(Look::HasAll(took)) => return Some(Ok((took, counting))),
             Ok(Look::Syncs) => since = Instant::now(),
             Ok(Look::Offsets(offsets)) if offsets != before => {
                 (before, since) = (offsets, Instant::now());
             }
             Ok(Look::Offsets(_)) => {}
+            Err(PeerError::Refused(text))
+                if counting == Counting::Members && is_disabled(&text) =>
+            {
+                counting = Counting::Connections;
+            }
             Err(_) => {
                 // The stream has a connection of its own, and says what is wrong with the target.
                 peer = None;
@@ -160,16 +199,21 @@ enum Look {
     Offsets(BTreeMap<String, String>),
 }
 
-fn look(road: &Road, target: NodeId, peer: &mut Option<Peer>) -> Result<Look, PeerError> {
+fn look(
+    road: &Road,
+    target: NodeId,
+    counting: Counting,
+    peer: &mut Option<Peer>,
+) -> Result<Look, PeerError> {
     let peer = match peer {
         Some(peer) => peer,
         None => peer.insert(connect(road, target, Duration::from_secs(5))?),
     };
     let began = Instant::now();
-    if let Value::Integer(1..) = peer.call(&["WAIT", "1", REPLICA_MS])? {
+    if let Value::Integer(1..) = peer.call(&counting.wait(REPLICA_MS))? {
         return Ok(Look::HasAll(began.elapsed()));
     }
-    let info = peer.call(&["INFO", "replication"])?;
+    let info = peer.call(&counting.list())?;
     Ok(standing(&String::from_utf8_lossy(info.as_bytes().unwrap_or_default())))
 }
 

@@ -27,6 +27,7 @@ use holdfast_store::{CutEntry, CutFilter, CutId, CutProgress, Limits};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::flow::Flow;
+use super::libraries::Libraries;
 use super::rate::{self, Allowance, ENTRY_BYTES};
 use crate::clients::ClientId;
 use crate::commands::Command;
@@ -60,6 +61,8 @@ pub enum Piece {
     Read(Vec<Entry>, usize),
     /// Effects of the log, as requests.
     Effects(usize, Vec<u8>),
+    /// The source's function libraries, at the start and whenever they change.
+    Libraries(Libraries),
     /// Every key of the cut has been sent.
     Walked,
     /// The slots are closed: no effect follows.
@@ -82,6 +85,8 @@ struct Export {
     gone_ahead: BTreeSet<(usize, Vec<u8>)>,
     /// Offset up to which effects have been looked at.
     seen: u64,
+    /// The function libraries that the job's thread knows of.
+    libraries: Libraries,
     is_closed: bool,
     allowance: Allowance,
 }
@@ -264,6 +269,7 @@ pub(super) fn begin(
         read: Vec::new(),
         gone_ahead: BTreeSet::new(),
         seen,
+        libraries: Libraries::default(),
         is_closed: false,
         allowance: Allowance::default(),
     };
@@ -370,6 +376,9 @@ fn weight(entries: &[Entry]) -> usize {
 /// Sends what was changed since the last look: old values first, then the effects.
 fn follow(core: &mut Core, job: u64) {
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return };
+    if export.libraries.refresh(&core.functions) {
+        let _ = export.feed.send(Piece::Libraries(export.libraries.clone()));
+    }
     let (mut entries, small): (Vec<_>, Vec<_>) = export.read.drain(..).partition(is_large);
     if !small.is_empty() {
         let bytes = weight(&small);

@@ -19,6 +19,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use super::jobs::{Job, JobState};
+use super::libraries::LibraryCopy;
 use super::peer::{Credentials, Peer, PeerError};
 use super::transfer::Transfer;
 use super::{KeyOrder, contexts};
@@ -149,13 +150,15 @@ fn end_past(job: &Job, road: &Road) -> Result<(), JobError> {
 
 fn move_all(job: &Job, road: &Road) -> Result<(), JobError> {
     let mut failing_since: Option<Instant> = None;
+    let mut libraries = LibraryCopy::default();
     for attempt in 1.. {
         let slots = slots_here(job, road);
         if slots.is_empty() {
             break;
         }
         let before = job.bytes_moved.load(Relaxed);
-        let Err(error) = Transfer::run(job, road, part(job, road, slots)) else { continue };
+        let slots = part(job, road, slots);
+        let Err(error) = Transfer::run(job, road, slots, &mut libraries) else { continue };
         if job.is_cancelled() {
             return Err(JobError::Cancelled);
         }

@@ -219,6 +219,11 @@ impl Peer {
     }
 }
 
+/// True when the error reply says that the peer lacks the command, or forbids it by an ACL.
+pub(super) fn is_disabled(error: &str) -> bool {
+    error.starts_with("NOPERM") || error.starts_with("ERR unknown")
+}
+
 fn address_of(host: &str, port: u16) -> Result<SocketAddr, String> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, port));

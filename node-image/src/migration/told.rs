@@ -4,17 +4,19 @@
 //! things about them, so that the stream says them, by a word that changes nothing:
 //!
 //! ```text
-//!   REPLCONF HOLDFAST-STRAYS  "0 99"                these keys do not belong here: hide them, and
+//!   REPLCONF GETACK           *                     say that you have heard it
+//!            HOLDFAST-STRAYS  "0 99"                these keys do not belong here: hide them, and
 //!                                                   delete them once you are a primary
 //!            HOLDFAST-LEAVING "node epoch 100 199"  that node may claim these slots, and you are
 //!                                                   bound by that as I am (docs/adr/0008)
-//!            GETACK           *                     say that you have heard it
 //! ```
 //!
 //! It is said when it changes, once a second, and to those who have just come. The source of a
 //! migration does not close its slots before each of its replicas has heard the second part
-//! ([`heard`]). Stock replicas are told nothing; replicas of an older version pass over what they
-//! do not know. Not known here: why keys are strays, who may claim what.
+//! ([`heard`]). All PSYNC clients get the same stream. Redis and Valkey stop reading the request at
+//! GETACK, so it comes first: they would report the other options as errors. Replicas of an older
+//! version pass over what they do not know.
+//! Not known here: why keys are strays, who may claim what.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,8 @@ use crate::bus::{Asker, ToBus};
 use crate::clients::ClientId;
 use crate::core::Core;
 use crate::effect_log::EntryKind;
-use crate::replication::feed::Replica;
+use crate::replication::feed::{Replica, Stage};
+use crate::replication::members;
 
 /// How often it is said again.
 const AGAIN_MS: i64 = 1000;
@@ -62,7 +65,8 @@ pub(super) fn tell(core: &mut Core) {
     }
     let (strays, now_ms) = (super::strays(core), core.now_ms);
     let promises = &core.routing.transit.leaving;
-    let to: Vec<ClientId> = core.replication.feed.online().map(|one| one.client).collect();
+    let ours = core.replication.feed.online().filter(|one| one.node_id.is_some());
+    let to: Vec<ClientId> = ours.map(|one| one.client).collect();
     let told = &core.migrations.told;
     let is_new = told.slots != strays || told.promises != *promises;
     let is_old = now_ms - told.said_ms >= AGAIN_MS && !(strays.is_empty() && promises.is_empty());
@@ -74,18 +78,14 @@ pub(super) fn tell(core: &mut Core) {
         return;
     }
     let promises = promises.clone();
-    if !to.is_empty() && core.replication.feed.online().all(|one| one.node_id.is_some()) {
+    if !to.is_empty() {
         if core.pauses.writes_paused(now_ms) {
             // It is said as soon as something may be.
             return;
         }
-        let ranges = ranges_text(&strays);
-        let mut words = vec!["REPLCONF", "HOLDFAST-STRAYS", &ranges];
-        let promised = promises_text(&promises);
-        words.extend(["HOLDFAST-LEAVING", &promised]);
-        if !promises.is_empty() {
-            words.extend(["GETACK", "*"]);
-        }
+        let (ranges, promised) = (ranges_text(&strays), promises_text(&promises));
+        let words =
+            ["REPLCONF", "GETACK", "*", "HOLDFAST-STRAYS", &ranges, "HOLDFAST-LEAVING", &promised];
         core.log.append_raw(EntryKind::Filler, 0, None, &encode(&words));
     }
     let until = core.log.end();
@@ -112,12 +112,13 @@ pub(super) fn heard(core: &Core, slots: &SlotSet) -> Heard {
     let has_heard = |one: &Replica| told.to.contains(&one.client) && one.acked >= told.until;
     let me = Some(core.routing.my_id);
     let mut follows = core.routing.nodes.iter().filter(|node| node.primary == me && !node.failed);
-    let knows = |id| feed.online().any(|one| one.node_id == Some(id) && has_heard(one));
-    // Where one replica is a stock one nobody is told anything.
-    let is_told = feed.online().all(|one| one.node_id.is_some());
-    if slots.is_subset(&promised) && (!is_told || follows.all(|node| knows(node.id))) {
+    // A stock replica cannot be bound, so that there is nothing to wait for once it is online.
+    let is_done = |one: &&Replica| one.node_id.is_none() || has_heard(one);
+    let knows =
+        |id| feed.online().filter(is_done).any(|one| members::node_of(core, one) == Some(id));
+    if slots.is_subset(&promised) && follows.all(|node| knows(node.id)) {
         Heard::ByAll
-    } else if feed.len() > feed.count_online() {
+    } else if members::connected(core).any(|one| one.stage != Stage::Online) {
         Heard::BySomeSoon
     } else {
         Heard::NotByAll

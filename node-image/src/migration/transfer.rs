@@ -26,6 +26,7 @@ use super::export::Piece;
 use super::flow::Flow;
 use super::job::{JobError, Road, connect, open_again, settle, slot_words};
 use super::jobs::Job;
+use super::libraries::{Libraries, LibraryCopy};
 use super::line::{Line, PATIENCE};
 use super::peer::{Peer, PeerError};
 use super::{KeyOrder, held_at, pieces};
@@ -69,6 +70,7 @@ pub(super) struct Transfer<'a> {
     slots: SlotSet,
     feed: Receiver<Piece>,
     limits: Limits,
+    libraries: &'a mut LibraryCopy,
     course: Departure,
     is_walked: bool,
     /// Since when no change follows, for the slots are closed.
@@ -86,7 +88,13 @@ pub(super) struct Transfer<'a> {
 
 impl<'a> Transfer<'a> {
     /// Moves the slots; when it fails they are served here.
-    pub(super) fn run(job: &'a Job, road: &'a Road, slots: SlotSet) -> Result<(), JobError> {
+    pub(super) fn run(
+        job: &'a Job,
+        road: &'a Road,
+        slots: SlotSet,
+        libraries: &'a mut LibraryCopy,
+    ) -> Result<(), JobError> {
+        libraries.set_source(Libraries::default());
         let mut peer = connect(road, job.target, PATIENCE)?;
         take_in(job, &mut peer, &slots)?;
         let (sender, feed) = channel();
@@ -106,6 +114,7 @@ impl<'a> Transfer<'a> {
             slots,
             feed,
             limits,
+            libraries,
             course: Departure::Flowing,
             is_walked: false,
             closed: None,
@@ -198,6 +207,7 @@ impl<'a> Transfer<'a> {
                 line.select(db)?;
                 line.effects(&bytes)?;
             }
+            Piece::Libraries(libraries) => self.libraries.set_source(libraries),
             Piece::Walked => {
                 self.is_walked = true;
                 let (name, left) = (&line.job.name, line.flow.bytes());
@@ -230,6 +240,10 @@ impl<'a> Transfer<'a> {
                     self.closed_for += CLOSED_FOR;
                     return Ok(());
                 }
+                if !self.copy_libraries()? {
+                    self.serve_again(News::TooSlow, "the target lacks function libraries");
+                    return Ok(());
+                }
                 while held_at(&self.line.road.shared) == 2 {
                     std::thread::sleep(LOOK_EVERY);
                 }
@@ -242,8 +256,24 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
+    /// True when the target has the function libraries; false when it could not be reached, which
+    /// is tried again without starting the keys over.
+    fn copy_libraries(&mut self) -> Result<bool, JobError> {
+        match self.libraries.update_target(self.line.job, self.line.road) {
+            Err(JobError::Peer(_)) if self.refusals < REFUSALS_MAX => {
+                self.try_later();
+                Ok(false)
+            }
+            result => result.map(|()| true),
+        }
+    }
+
     fn ask_leave(&mut self) -> Result<(), JobError> {
-        if self.is_held_twice()? && self.course.on(News::NearlyDone) == Step::AskLeave {
+        // Libraries first, so that the wait for the target's replica covers them.
+        if self.copy_libraries()?
+            && self.is_held_twice()?
+            && self.course.on(News::NearlyDone) == Step::AskLeave
+        {
             let (job, road) = (self.line.job, self.line.road);
             self.leave = Some(Leave::ask(road, &self.slots, job.target));
         }
@@ -293,13 +323,13 @@ impl<'a> Transfer<'a> {
 
     /// Tells the target to take the slots and hears what comes of it.
     fn hand_over(&mut self, epoch_max: u64) -> Result<(), JobError> {
-        let mut bytes = Vec::new();
-        if self.second.is_quick {
-            encode_into(&mut bytes, &["WAIT", "1", QUICK_REPLICA_MS]);
+        let (mut bytes, wait) = (Vec::new(), self.second.quick_wait(QUICK_REPLICA_MS));
+        if let Some(wait) = &wait {
+            encode_into(&mut bytes, wait);
         }
         encode_into(&mut bytes, &["HOLDFAST", "TAKE", &epoch_max.to_string()]);
         self.line.peer.send(&bytes)?;
-        if self.second.is_quick {
+        if wait.is_some() {
             self.line.peer.answer()?;
         }
         match self.line.peer.answer()? {

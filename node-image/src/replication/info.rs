@@ -21,20 +21,7 @@ pub fn append_info(core: &Core, out: &mut String) {
         let good = replication.feed.count_good(core.now_ms, lag_ms_max);
         let _ = write!(out, "min_slaves_good_slaves:{good}\r\n");
     }
-    for (place, replica) in replication.feed.asked().enumerate() {
-        let ip = feed::ip(core, replica.client);
-        let state = match replica.stage {
-            Stage::Online => "online",
-            Stage::FromFile | Stage::Loading(_) | Stage::Loaded(_) => "send_bulk",
-            Stage::Greeting | Stage::Waiting | Stage::Snapshot(_) => "wait_bgsave",
-        };
-        let lag = (core.now_ms - replica.acked_ms) / 1000;
-        let _ = write!(
-            out,
-            "slave{place}:ip={ip},port={},state={state},offset={},lag={lag}\r\n",
-            replica.port, replica.acked
-        );
-    }
+    append_replicas(core, replication.feed.asked(), out);
     let (second, second_offset) = match replication.history.second() {
         Some((id, until)) => (id.to_string(), until as i64 + 1),
         None => ("0".repeat(40), -1),
@@ -52,6 +39,28 @@ pub fn append_info(core: &Core, out: &mut String) {
         core.log.start() + 1,
         core.log.len(),
     );
+}
+
+/// One line for each of these replicas.
+pub(crate) fn append_replicas<'a>(
+    core: &Core,
+    replicas: impl Iterator<Item = &'a feed::Replica>,
+    out: &mut String,
+) {
+    for (place, replica) in replicas.enumerate() {
+        let ip = feed::ip(core, replica.client);
+        let state = match replica.stage {
+            Stage::Online => "online",
+            Stage::FromFile | Stage::Loading(_) | Stage::Loaded(_) => "send_bulk",
+            Stage::Greeting | Stage::Waiting | Stage::Snapshot(_) => "wait_bgsave",
+        };
+        let lag = (core.now_ms - replica.acked_ms) / 1000;
+        let _ = write!(
+            out,
+            "slave{place}:ip={ip},port={},state={state},offset={},lag={lag}\r\n",
+            replica.port, replica.acked
+        );
+    }
 }
 
 fn append_primary(core: &Core, out: &mut String) {

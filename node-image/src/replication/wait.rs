@@ -4,6 +4,7 @@
 
 use holdfast_wire::resp::ReplyBuf;
 
+use super::members;
 use crate::clients::ClientId;
 use crate::commands::{AnswerToken, CommandError, Outcome};
 use crate::core::Core;
@@ -16,6 +17,8 @@ pub enum Wanted {
         /// How many.
         replicas: usize,
     },
+    /// A replica that belongs to this shard has received them (HOLDFAST WAIT-REPLICA).
+    Member,
     /// Its writes are in append-only files, and these are synced (WAITAOF).
     Durable {
         /// In this node's.
@@ -43,6 +46,11 @@ impl Wanted {
             Wanted::Received { replicas: wanted } => {
                 let replicas = feed.count_acked(offset);
                 Reached { is_enough: replicas >= wanted, replicas, local: None }
+            }
+            Wanted::Member => {
+                let caught_up = feed.online().filter(|replica| replica.acked >= offset);
+                let replicas = caught_up.filter_map(|one| members::node_of(core, one)).count();
+                Reached { is_enough: replicas > 0, replicas, local: None }
             }
             Wanted::Durable { local: wanted_here, replicas: wanted } => {
                 let replicas = feed.online().filter(|replica| replica.synced >= offset).count();

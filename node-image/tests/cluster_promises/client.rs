@@ -36,6 +36,12 @@ impl Connection {
         read_value(&mut self.reader)
     }
 
+    /// Sends a request without waiting for its reply.
+    pub(crate) fn send(&mut self, words: &str) {
+        let args: Vec<&str> = words.split_whitespace().collect();
+        self.reader.get_mut().write_all(&request::encode(&args)).unwrap();
+    }
+
     /// What comes next, as text.
     pub(crate) fn next(&mut self) -> String {
         read_value(&mut self.reader).map_or_else(|error| format!("!{error}"), |v| text(&v))

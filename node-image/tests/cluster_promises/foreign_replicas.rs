@@ -1,0 +1,97 @@
+//! A PSYNC client that is no member of the shard changes none of the safeguards of a slot move.
+
+use std::time::Duration;
+
+use crate::handover::{EXTRA, job, order, wait_job};
+use crate::nodes::{Cluster, Server, until};
+
+const SETTINGS: &[&str] = &["--cluster-node-timeout", "60000", "--repl-diskless-sync-delay", "0"];
+
+/// A Redis outside the cluster that replicates this node.
+fn outsider(primary: &Server) -> Server {
+    let port = primary.port.to_string();
+    let args = ["--cluster-enabled", "no", "--save", "", "--replicaof", "127.0.0.1", &port];
+    let outsider = Server::stock(&primary.dir, &args);
+    wait_online(primary, &outsider);
+    outsider
+}
+
+fn wait_online(primary: &Server, replica: &Server) {
+    let line = format!("port={},state=online", replica.port);
+    until("it is online", || primary.ask("INFO replication").contains(&line).then_some(()));
+}
+
+fn wait_known_as_replica(nodes: &[Server], primary: &Server) {
+    let follows = format!("slave {}", primary.id());
+    until("all know the replica", || {
+        nodes.iter().all(|node| node.ask("CLUSTER NODES").contains(&follows)).then_some(())
+    });
+}
+
+/// Stops the replica of the source or of the target, beside which an outsider keeps up.
+fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
+    let cluster = Cluster::create(3, 1, &[EXTRA, SETTINGS].concat());
+    let primary = &cluster.nodes[side];
+    wait_known_as_replica(&cluster.nodes, primary);
+    let id = primary.id();
+    let replica = cluster.nodes.iter().find(|node| node.state().primary_id == id).unwrap();
+    let outsider = outsider(primary);
+    replica.signal("STOP");
+    assert_eq!(primary.ask(&format!("SET {own_key} 1")), "OK");
+    assert_eq!(primary.ask("WAIT 1 4000"), "1", "WAIT counts the outsider, as in Redis");
+    order(&cluster, 0, 2);
+    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(job(&cluster, 0).0, "running");
+    replica.signal("CONT");
+    wait_job(&cluster, 0);
+    assert_eq!(primary.ask("WAIT 2 4000"), "2");
+    assert!(!outsider.log().contains("CRITICAL"), "{}", outsider.log());
+}
+
+#[test]
+fn the_source_binds_its_own_replica_although_an_outsider_follows_it() {
+    slots_wait_for_the_replica_of(0, "b");
+}
+
+#[test]
+fn an_outsider_does_not_stand_in_for_the_replica_of_the_target() {
+    slots_wait_for_the_replica_of(2, "a");
+}
+
+#[test]
+fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
+    let allow = ["--cluster-allow-foreign-nodes", "yes"];
+    let cluster = Cluster::create(3, 0, &[EXTRA, SETTINGS, &allow[..]].concat());
+    let primary = &cluster.nodes[2];
+    let strict = ["--save", "", "--propagation-error-behavior", "panic"];
+    let redis = Server::stock(&primary.dir, &strict);
+    let valkey = Server::valkey(&primary.dir, &strict);
+    let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", primary.port, primary.bus_port);
+    let replicate = format!("CLUSTER REPLICATE {}", primary.id());
+    for stock in valkey.iter().chain([&redis]) {
+        assert_eq!(stock.ask(&meet), "OK");
+        until("it follows", || (stock.ask(&replicate) == "OK").then_some(()));
+        wait_online(primary, stock);
+    }
+    wait_known_as_replica(&cluster.nodes, primary);
+    for (from, to) in [(0, 2), (2, 0)] {
+        order(&cluster, from, to);
+        wait_job(&cluster, from);
+    }
+    for stock in valkey.iter().chain([&redis]) {
+        assert!(primary.ask("HOLDFAST REPLICAS").contains(&format!("port={},", stock.port)));
+        assert!(!stock.log().contains("CRITICAL"), "{}", stock.log());
+    }
+}
+
+#[test]
+fn an_outsider_is_no_successor_but_is_waited_for_at_shutdown() {
+    let mut cluster = Cluster::create(3, 0, &[SETTINGS, &["--shutdown-timeout", "1"]].concat());
+    let outsider = outsider(&cluster.nodes[0]);
+    outsider.signal("STOP");
+    assert_eq!(cluster.nodes[0].ask("SET b 1"), "OK");
+    assert_eq!(cluster.nodes[0].state().synced_replicas, Vec::<String>::new());
+    assert_eq!(cluster.nodes[0].terminate().0, Some(0));
+    let log = cluster.nodes[0].log();
+    assert!(log.contains("Lagging replica") && !log.contains("Hand-over"), "{log}");
+}
