@@ -8,10 +8,14 @@
 //! and rustls does not (`tls-ciphers`, DH parameters) is refused, not ignored: whoever sets it
 //! means to forbid something.
 //!
+//! Each set is also verified as peers will verify it (see [`identity`]). One with a defect replaces
+//! only a set that is no better, and the node starts with it, since there is no other.
+//!
 //! Between nodes the chain and the dates are always checked; the name only where the other node
 //! has announced one, since addresses of pods are no names (see [`verify`]).
 //! Not known here: sockets.
 
+mod identity;
 mod sessions;
 pub mod user;
 mod verify;
@@ -24,13 +28,15 @@ use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwapOption;
 use holdfast_wire::state::CertificateState;
+use holdfast_wire::trust::TrustState;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
+use self::identity::{Certificate, Identity, Uses};
 use crate::config::{Config, Directive, Name};
 use crate::shared::Shared;
 
@@ -61,6 +67,9 @@ pub enum TlsError {
         /// Why not.
         reason: String,
     },
+    /// The files can be loaded, but whoever verifies the certificate will reject it.
+    #[error("{0}")]
+    Rejected(String),
 }
 
 /// Whether clients must show a certificate.
@@ -88,6 +97,7 @@ struct Settings {
     own_order: bool,
     /// How many sessions may be resumed, and for how many seconds; `None`: none.
     sessions: Option<(usize, u64)>,
+    uses: Uses,
 }
 
 impl Settings {
@@ -122,6 +132,7 @@ impl Settings {
                 let seconds = config.size(Name::TlsSessionCacheTimeout) as u64;
                 (config.size(Name::TlsSessionCacheSize), seconds)
             }),
+            uses: Uses::of(config),
         }
     }
 
@@ -168,6 +179,9 @@ pub struct Contexts {
     pub client: Arc<ClientConfig>,
     /// What clients are shown.
     pub shown: Option<CertificateState>,
+    /// Which CAs it trusts and depends on, where nodes speak TLS to each other.
+    pub trust: Option<TrustState>,
+    identity: Identity,
     settings: Settings,
     stamps: Vec<Option<(SystemTime, u64)>>,
 }
@@ -177,7 +191,7 @@ pub struct Contexts {
 pub struct Tls {
     contexts: ArcSwapOption<Contexts>,
     revision: AtomicU64,
-    /// Why the files as they are now are not in force.
+    /// What is wrong with the files as they are now.
     fault: ArcSwapOption<String>,
 }
 
@@ -205,7 +219,7 @@ impl Tls {
         self.contexts.load_full()
     }
 
-    /// Why the files as they are now are not in force; empty when they are.
+    /// What is wrong with the files as they are now; empty when nothing is.
     pub fn fault(&self) -> String {
         self.fault.load().as_deref().cloned().unwrap_or_default()
     }
@@ -219,25 +233,66 @@ impl Tls {
     pub fn apply(&self, config: &Config) -> Result<(), TlsError> {
         if !is_wanted(config) {
             self.contexts.store(None);
+            self.report(None);
             return Ok(());
         }
-        self.put(Contexts::load(Settings::of(config))?);
+        self.put(Contexts::load(Settings::of(config))?)
+    }
+
+    /// Puts a set in force unless the current one is better.
+    fn put(&self, fresh: Contexts) -> Result<(), TlsError> {
+        let (uses, now) = (&fresh.settings.uses, UnixTime::now());
+        let rejection = fresh.identity.check(uses, now).err();
+        if let Some(current) = self.contexts() {
+            let standing = current.identity.check(uses, now).err().map(|found| found.severity);
+            if let Some(worse) = rejection.as_ref().filter(|new| standing < Some(new.severity)) {
+                return Err(TlsError::Rejected(worse.message.clone()));
+            }
+            let trusts = current.trust.as_ref().zip(fresh.trust.as_ref());
+            if trusts.is_some_and(|(former, new)| former.conflicts_with(new)) {
+                tracing::warn!(
+                    "The CA was replaced in one step: new connections to other nodes fail until \
+                     they have the new files too. Trust both CAs first to avoid this."
+                );
+            }
+        }
+        self.contexts.store(Some(Arc::new(fresh)));
+        self.revision.fetch_add(1, Relaxed);
+        self.report(rejection.map(|found| found.message));
         Ok(())
     }
 
-    fn put(&self, contexts: Contexts) {
-        self.contexts.store(Some(Arc::new(contexts)));
-        self.revision.fetch_add(1, Relaxed);
+    /// Logs a fault once, not every second.
+    fn report(&self, fault: Option<String>) {
+        if let Some(fault) = fault.as_ref().filter(|fault| **fault != self.fault()) {
+            tracing::warn!("{fault}.");
+        }
+        self.fault.store(fault.map(Arc::new));
     }
 
-    /// Loads again what has changed on disk; true when it did.
-    fn refresh(&self) -> Result<bool, TlsError> {
-        let Some(now) = self.contexts() else { return Ok(false) };
-        if now.settings.stamps() == now.stamps {
-            return Ok(false);
+    /// Loads what has changed on disk. A fault is checked again each time, since it can end by
+    /// itself: a certificate becomes valid, or the files are restored.
+    fn refresh(&self, config: &Config) {
+        let Some(current) = self.contexts() else { return };
+        // The announced hostname can change without any `tls-*` directive.
+        let uses = Uses::of(config);
+        if current.settings.stamps() != current.stamps {
+            let settings = Settings { uses, ..current.settings.clone() };
+            match Contexts::load(settings).and_then(|fresh| self.put(fresh)) {
+                Ok(()) => {
+                    tracing::info!(
+                        "The certificates were read anew, revision {}.",
+                        self.revision()
+                    );
+                }
+                Err(error) => {
+                    self.report(Some(format!("{error}. The last good certificates stay in force")));
+                }
+            }
+        } else if self.fault.load().is_some() || uses != current.settings.uses {
+            let rejection = current.identity.check(&uses, UnixTime::now()).err();
+            self.report(rejection.map(|found| found.message));
         }
-        self.put(Contexts::load(now.settings.clone())?);
-        Ok(true)
     }
 }
 
@@ -249,19 +304,7 @@ pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
     let watch = move || {
         loop {
             std::thread::sleep(LOOK_PERIOD);
-            let refreshed = watched.tls.refresh().map_err(|error| error.to_string());
-            match &refreshed {
-                Ok(true) => {
-                    let revision = watched.tls.revision();
-                    tracing::info!("The certificates were read anew, revision {revision}.");
-                }
-                // The same trouble is told once, not every second.
-                Err(fault) if *fault != watched.tls.fault() => {
-                    tracing::warn!("{fault}. The last good certificates stay in force.");
-                }
-                _ => {}
-            }
-            watched.tls.fault.store(refreshed.err().map(Arc::new));
+            watched.tls.refresh(&watched.config.load_full());
         }
     };
     let thread = std::thread::Builder::new().name("certificates".into()).spawn(watch);
@@ -277,24 +320,20 @@ impl Contexts {
         let stamps = settings.stamps();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let roots = Arc::new(authorities(&settings)?);
-        let chain = certificates("tls-cert-file", &settings.certificate)?;
-        let serving = |proof| server_config(&settings, chain.clone(), proof, &provider, &roots);
+        let identity = Identity::load(&settings, Arc::clone(&roots))?;
+        let serving = |proof| server_config(&settings, &identity.server, proof, &provider, &roots);
         let server = Arc::new(serving(settings.proof)?);
         let bus = if settings.peers && settings.proof != ClientProof::Needed {
             Arc::new(serving(ClientProof::Needed)?)
         } else {
             Arc::clone(&server)
         };
-        let client = client_config(&settings, &provider, roots)?;
-        let shown = chain.first().and_then(describe);
-        Ok(Contexts { server, bus, client: Arc::new(client), shown, settings, stamps })
+        let chain = &identity.server.chain;
+        let shown = chain.describe().ok();
+        let trust = settings.peers.then(|| chain.trust(&roots, UnixTime::now()));
+        let client = Arc::new(client_config(&settings, &identity.client, &provider, roots)?);
+        Ok(Contexts { server, bus, client, shown, trust, identity, settings, stamps })
     }
-}
-
-fn describe(certificate: &CertificateDer<'_>) -> Option<CertificateState> {
-    let (_, read) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    let not_after_ms = read.validity().not_after.timestamp().saturating_mul(1000);
-    Some(CertificateState { serial: format!("{:x}", read.tbs_certificate.serial), not_after_ms })
 }
 
 fn versions(settings: &Settings) -> Vec<&'static SupportedProtocolVersion> {
@@ -310,12 +349,11 @@ fn unfit(what: &'static str) -> impl FnOnce(rustls::Error) -> TlsError {
 
 fn server_config(
     settings: &Settings,
-    chain: Vec<CertificateDer<'static>>,
+    certificate: &Certificate,
     proof: ClientProof,
     provider: &Arc<CryptoProvider>,
     roots: &Arc<RootCertStore>,
 ) -> Result<ServerConfig, TlsError> {
-    let key = private_key("tls-key-file", &settings.key)?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&versions(settings))
         .map_err(unfit("tls-protocols"))?;
@@ -334,8 +372,7 @@ fn server_config(
         })?;
         builder.with_client_cert_verifier(verifier)
     };
-    let mut config =
-        builder.with_single_cert(chain, key).map_err(unfit("tls-cert-file with tls-key-file"))?;
+    let mut config = builder.with_cert_resolver(certificate.resolver());
     config.ignore_client_order = settings.own_order;
     if let Some((count_max, seconds)) = settings.sessions {
         let sessions = sessions::Sessions::new(count_max, Duration::from_secs(seconds));
@@ -349,11 +386,10 @@ fn server_config(
 
 fn client_config(
     settings: &Settings,
+    certificate: &Certificate,
     provider: &Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
 ) -> Result<ClientConfig, TlsError> {
-    let chain = certificates("tls-client-cert-file", &settings.client_certificate)?;
-    let key = private_key("tls-client-key-file", &settings.client_key)?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&versions(settings))
         .map_err(unfit("tls-protocols"))?;
@@ -364,9 +400,7 @@ fn client_config(
         let verifier = verify::PeerVerifier::new(roots, provider, settings.checks_names)?;
         builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
     };
-    builder
-        .with_client_auth_cert(chain, key)
-        .map_err(unfit("tls-client-cert-file with tls-client-key-file"))
+    Ok(builder.with_client_cert_resolver(certificate.resolver()))
 }
 
 /// The certificates in which this node trusts.

@@ -8,3 +8,4 @@ pub mod id;
 pub mod resp;
 pub mod slot;
 pub mod state;
+pub mod trust;

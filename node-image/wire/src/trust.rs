@@ -1,0 +1,26 @@
+//! Which CAs a node trusts and depends on, as `HOLDFAST STATE` reports them.
+//!
+//! Not known here: certificates, and how a fingerprint is made (`holdfast-pki`).
+
+use serde::{Deserialize, Serialize};
+
+/// CAs, by fingerprint.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TrustState {
+    /// Those that the node trusts.
+    pub trusted: Vec<String>,
+    /// Those of them that its own certificate leads to; empty when it does not verify.
+    pub issuers: Vec<String>,
+}
+
+impl TrustState {
+    /// True when one of the two is known not to trust the other's issuer.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        let rejects = |verifier: &Self, holder: &Self| {
+            !holder.issuers.is_empty()
+                && !holder.issuers.iter().any(|ca| verifier.trusted.contains(ca))
+        };
+        rejects(self, other) || rejects(other, self)
+    }
+}
