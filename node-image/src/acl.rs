@@ -96,7 +96,9 @@ impl Acl {
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         let hash = user::hash(password);
         let found = self.users.get(name);
-        let lets_in = found.unwrap_or(&self.default).lets_in(&hash);
+        let user = found.unwrap_or(&self.default);
+        let aliased = self.mounted.aliased(name, &hash).unwrap_or(&hash);
+        let lets_in = user.lets_in(&hash) | user.lets_in(aliased);
         found.filter(|_| lets_in).cloned()
     }
 

@@ -13,11 +13,15 @@
 //! A process that starts meanwhile knows the new one alone, and others may know only the former.
 //! A node that is refused shows the *peers' password* then, which is made from the control port's.
 //!
+//! A line break at the end of `requirepass-file` is not part of the password, but an application
+//! that reads the same Secret sends it. The file's exact content is therefore an alias, accepted
+//! for as long as the password itself is.
+//!
 //! Users from `users-file` are replaced one by one: who stays keeps its connections, who is gone
 //! loses them, and a line that makes no sense leaves its user as it was.
 //! Not known here: how Kubernetes mounts files, and what rules mean.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +33,7 @@ use ring::hmac;
 use super::file::parse;
 use super::user::{hash, hex, same_without_telling};
 use super::{DEFAULT, User, begins_with_all_channels, put, remove};
-use crate::config::file::{from_args, read_secret};
+use crate::config::file::{from_args, read_secret, without_line_break};
 use crate::config::{Config, Name, table};
 use crate::core::Core;
 use crate::messages::{Outbox, ToCore};
@@ -44,7 +48,7 @@ const PEER_PERIOD_MS: i64 = 120_000;
 /// What a file says now.
 #[derive(Debug)]
 pub enum Change {
-    /// `requirepass-file`.
+    /// `requirepass-file`, with its trailing line break.
     Accepted(String),
     /// `masterauth-file`.
     Shown(String),
@@ -74,6 +78,8 @@ pub struct Mounted {
     next: Option<(String, i64)>,
     /// Users that the file has made.
     users: BTreeSet<Vec<u8>>,
+    /// By the hash of a password file's exact content, the hash of the password in it.
+    aliases: BTreeMap<String, String>,
 }
 
 impl Mounted {
@@ -91,6 +97,14 @@ impl Mounted {
             }
         }
         user
+    }
+
+    /// The hash of the password for which the one with this hash stands in.
+    pub(super) fn aliased(&self, name: &[u8], hash: &str) -> Option<&str> {
+        let mut aliases = self.aliases.iter().filter(|_| name == DEFAULT);
+        let found =
+            aliases.find(|(alias, _)| same_without_telling(alias.as_bytes(), hash.as_bytes()));
+        found.map(|(_, password)| password.as_str())
     }
 
     /// Whether a user comes from `users-file`.
@@ -115,8 +129,28 @@ pub fn authenticate_peer(core: &Core, name: &[u8], password: &[u8]) -> Option<Ar
     (is_right && name == DEFAULT && default.enabled).then(|| Arc::clone(default))
 }
 
-/// Reads `users-file` when the node starts.
+/// The content of `requirepass-file` from which `requirepass` was read.
+fn exact_password(config: &Config) -> String {
+    let password = config.text(Name::Requirepass);
+    let exact = std::fs::read_to_string(config.text(Name::RequirepassFile)).ok();
+    exact.filter(|exact| without_line_break(exact) == password).unwrap_or_else(|| password.into())
+}
+
+/// Makes a file's exact content an alias of the password in it, and forgets the aliases of
+/// passwords that are no longer accepted.
+fn add_alias(core: &mut Core, exact: &str) {
+    let default = Arc::clone(core.acl.default_user());
+    let aliases = &mut core.acl.mounted.aliases;
+    aliases.retain(|_, password| default.lets_in(password));
+    let password = without_line_break(exact);
+    if password != exact && !password.is_empty() {
+        aliases.insert(hash(exact.as_bytes()), hash(password.as_bytes()));
+    }
+}
+
+/// Reads `users-file`, and the exact form of the default user's password, when the node starts.
 pub fn load_at_start(core: &mut Core) -> std::io::Result<()> {
+    add_alias(core, &exact_password(&core.config));
     let path = core.config.text(Name::UsersFile);
     if !path.is_empty() {
         match std::fs::read_to_string(path) {
@@ -140,12 +174,15 @@ pub fn start(
     let known = |name| Some(config.text(name).to_owned());
     let file = |name, read: Reading, text| Watched {
         path: PathBuf::from(config.text(name)),
+        load: read_secret,
         read,
         text,
         told: String::new(),
     };
+    let accepted =
+        file(Name::RequirepassFile, plain(Change::Accepted), Some(exact_password(&config)));
     let mut watched = vec![
-        file(Name::RequirepassFile, plain(Change::Accepted), known(Name::Requirepass)),
+        Watched { load: |path| std::fs::read_to_string(path), ..accepted },
         file(Name::MasterauthFile, plain(Change::Shown), known(Name::Masterauth)),
         // It was read a moment ago; to read it once more changes nothing.
         file(Name::UsersFile, plain(Change::Users), None),
@@ -155,7 +192,7 @@ pub fn start(
     }
     if let Some(path) = config.path.clone().filter(|_| config.yes(Name::FollowConfigFile)) {
         let read = whole_config(args);
-        watched.push(Watched { path, read, text: None, told: String::new() });
+        watched.push(Watched { path, load: read_secret, read, text: None, told: String::new() });
     }
     watched.retain(|file| !file.path.as_os_str().is_empty());
     if watched.is_empty() {
@@ -189,6 +226,7 @@ fn whole_config(args: Vec<String>) -> Reading {
 
 struct Watched {
     path: PathBuf,
+    load: fn(&Path) -> std::io::Result<String>,
     read: Reading,
     text: Option<String>,
     /// The trouble that was told last.
@@ -197,7 +235,7 @@ struct Watched {
 
 impl Watched {
     fn look(&mut self) -> Option<Change> {
-        match read_secret(&self.path) {
+        match (self.load)(&self.path) {
             Ok(text) if self.text.as_ref() == Some(&text) => None,
             Ok(text) => {
                 match (self.read)(&text) {
@@ -230,7 +268,9 @@ impl Watched {
 pub fn on_change(core: &mut Core, change: Change) {
     let now_ms = core.now_ms;
     match change {
-        Change::Accepted(password) => {
+        Change::Accepted(exact) => {
+            add_alias(core, &exact);
+            let password = without_line_break(&exact).to_owned();
             let former = core.config.text(Name::Requirepass).to_owned();
             if former == password {
                 return;
@@ -353,6 +393,34 @@ fn names(text: &str) -> BTreeSet<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::core::tests::{NOW_MS, core};
+
+    #[test]
+    fn a_trailing_line_break_is_accepted_for_as_long_as_its_password() {
+        let mut core = core();
+        let accepted = |core: &Core| {
+            let all = ["a", "a\n", "a\r\n", "b", "b\n", "b\r\n"].into_iter();
+            all.filter(|one| core.acl.authenticate(DEFAULT, one.as_bytes()).is_some())
+                .collect::<Vec<_>>()
+        };
+        let rotate = |core: &mut Core, exact: &str| {
+            on_change(core, Change::Accepted(exact.to_owned()));
+            let during = accepted(core);
+            core.now_ms += core.config.int(Name::PasswordFileGrace) * 1000;
+            cron(core);
+            [during, accepted(core)]
+        };
+        assert_eq!(rotate(&mut core, "a\n"), [["a", "a\n"]; 2]);
+        assert_eq!(core.config.text(Name::Requirepass), "a");
+        let [during, after] = rotate(&mut core, "b\r\n");
+        assert_eq!((during, after), (vec!["a", "a\n", "b", "b\r\n"], vec!["b", "b\r\n"]));
+        assert_eq!(rotate(&mut core, "a")[1], ["a"]);
+        assert_eq!(rotate(&mut core, "a\r\n")[1], ["a", "a\r\n"]);
+        assert_eq!(rotate(&mut core, "\n")[1], ["a", "a\r\n"]);
+        let (admin, _socket) = crate::core::tests::connect(&mut core);
+        crate::core::tests::say(&mut core, admin, &["AUTH", "a\r\n"]);
+        crate::core::tests::say(&mut core, admin, &["ACL", "SETUSER", "default", "<a", ">b"]);
+        assert_eq!(accepted(&core), ["b"]);
+    }
 
     #[test]
     fn the_peers_password_is_good_for_some_minutes_and_for_the_default_user_alone() {

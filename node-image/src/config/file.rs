@@ -276,9 +276,13 @@ fn refuse_what_is_not_done(config: &Config) -> Result<(), ConfigError> {
 
 /// Reads a password file; one line end at its end is not part of the password.
 pub fn read_secret(path: &Path) -> std::io::Result<String> {
-    let text = std::fs::read_to_string(path)?;
-    let text = text.strip_suffix('\n').unwrap_or(&text);
-    Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
+    Ok(without_line_break(&std::fs::read_to_string(path)?).to_owned())
+}
+
+/// A text without one trailing LF, CRLF or CR.
+pub fn without_line_break(text: &str) -> &str {
+    let text = text.strip_suffix('\n').unwrap_or(text);
+    text.strip_suffix('\r').unwrap_or(text)
 }
 
 /// CONFIG REWRITE: keeps the file's comments and order, changes the lines of directives whose
