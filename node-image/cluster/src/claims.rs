@@ -130,6 +130,7 @@ impl Node {
                 self.inherit_wish_for_replicas(loser, claimer);
             }
         }
+        let dropped = self.slots_to_drop(claimer, &lost);
         self.migrating.retain(|slot, _| !won.contains(*slot));
         if claimer == shard_primary {
             self.importing.retain(|slot, _| !won.contains(*slot));
@@ -137,7 +138,7 @@ impl Node {
         self.transit.settle(&won);
         self.changed();
         if !lost.is_empty() {
-            self.bear_loss(claimer, claimed, &lost, shard_primary);
+            self.bear_loss(claimer, claimed, &lost, &dropped, shard_primary);
         }
     }
 
@@ -155,6 +156,7 @@ impl Node {
         claimer: NodeId,
         claimed: &SlotSet,
         lost: &SlotSet,
+        dropped: &SlotSet,
         shard_primary: NodeId,
     ) {
         let all_gone = !self.slots.has_slots(shard_primary);
@@ -176,10 +178,10 @@ impl Node {
                 format!("Configuration change detected. Following {claimer} from now on."),
             );
             self.follow(claimer, replaced);
-        } else if self.is_primary() {
-            let dropped = self.out.drop_slots.take().unwrap_or_default();
-            self.out.drop_slots = Some(dropped.union(lost));
-            self.transit.strays = self.transit.strays.union(lost);
+        } else if self.is_primary() && !dropped.is_empty() {
+            let earlier = self.out.drop_slots.take().unwrap_or_default();
+            self.out.drop_slots = Some(earlier.union(dropped));
+            self.transit.strays = self.transit.strays.union(dropped);
         }
     }
 
@@ -238,6 +240,7 @@ impl Node {
         }
         if self.primary.is_none() {
             self.transit = Transit::default();
+            self.retained = SlotSet::new();
             self.slots.clear(self.id);
             self.migrate_to = false;
         }

@@ -122,6 +122,9 @@ pub struct Config {
     pub migration_barrier: u64,
     /// `cluster-allow-replica-migration`.
     pub allow_replica_migration: bool,
+    /// An operator manages this node and reunites misplaced keys with their slot, so the keys of a
+    /// slot that is taken away by hand are not deleted.
+    pub retains_unmoved_keys: bool,
     /// `repl-ping-replica-period`, milliseconds.
     pub repl_ping_period_ms: u64,
     /// A fault that this node has on purpose, for tests of tests.
@@ -154,6 +157,7 @@ impl Default for Config {
             replica_no_failover: false,
             migration_barrier: 1,
             allow_replica_migration: true,
+            retains_unmoved_keys: false,
             repl_ping_period_ms: 10_000,
             #[cfg(feature = "mutants")]
             mutant: None,

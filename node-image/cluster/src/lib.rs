@@ -53,6 +53,7 @@ mod published;
 mod pulse;
 pub mod ready;
 mod replica_migration;
+mod retention;
 mod rng;
 mod roll;
 pub mod route;

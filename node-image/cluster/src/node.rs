@@ -75,6 +75,8 @@ pub struct Node {
     pub(crate) slots: Ownership,
     pub(crate) migrating: BTreeMap<Slot, NodeId>,
     pub(crate) importing: BTreeMap<Slot, NodeId>,
+    /// Lost slots whose keys were not deleted; see `retention.rs`.
+    pub(crate) retained: SlotSet,
     pub(crate) transit: Transit,
     pub(crate) outcomes: Outcomes,
     pub(crate) primary: Option<NodeId>,
@@ -154,6 +156,7 @@ impl Node {
             slots: saved.slots,
             migrating: saved.migrating,
             importing: saved.importing,
+            retained: SlotSet::new(),
             transit: saved.transit,
             outcomes: Outcomes::default(),
             primary: saved.primary,

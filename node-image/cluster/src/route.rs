@@ -208,6 +208,16 @@ impl SlotMap {
         self.importing.get(&slot).copied()
     }
 
+    /// All slots that are marked MIGRATING, each with its target.
+    pub fn migrating(&self) -> impl Iterator<Item = (Slot, NodeId)> + '_ {
+        self.migrating.iter().map(|(slot, to)| (*slot, *to))
+    }
+
+    /// All slots that are marked IMPORTING, each with its source.
+    pub fn importing(&self) -> impl Iterator<Item = (Slot, NodeId)> + '_ {
+        self.importing.iter().map(|(slot, from)| (*slot, *from))
+    }
+
     /// True when keys of this slot may be here although commands without ASKING are sent away, or
     /// may be gone although they are not: the only case in which `route` calls its closure.
     pub fn in_motion(&self, slot: Slot) -> bool {

@@ -93,6 +93,9 @@ pub struct NodeState {
     pub certificate_fault: String,
     /// Migrations that this node runs or receives.
     pub migrations: Vec<MigrationState>,
+    /// What a key-by-key reshard has left here. None while the node starts, and from nodes that do
+    /// not report it; those do not know `HOLDFAST SETSLOTS` and `HOLDFAST MOVEKEYS` either.
+    pub open_slots: Option<OpenSlots>,
     /// Highest fencing token seen.
     pub fence_token: u64,
     /// Announced address, client port, bus port and hostname.
@@ -189,6 +192,43 @@ pub struct PeerState {
     /// The peer said that it is lame.
     pub lame: bool,
     /// Slots that the peer owns, as inclusive ranges.
+    pub slots: Vec<(u16, u16)>,
+}
+
+/// The state of a reshard by `CLUSTER SETSLOT` and `MIGRATE` on one primary. Slots are inclusive
+/// ranges.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OpenSlots {
+    /// Slots that are marked MIGRATING, by their target.
+    pub migrating: Vec<SlotMark>,
+    /// Slots that are marked IMPORTING, by their source.
+    pub importing: Vec<SlotMark>,
+    /// MIGRATING slots of which no key is left here.
+    pub drained: Vec<(u16, u16)>,
+    /// Slots that this node does not own and has keys of, copies of `CLUSTER MIGRATESLOTS` apart.
+    pub misplaced: Vec<(u16, u16)>,
+    /// Milliseconds since a client last changed a slot or migrated keys of an open one here. None
+    /// when no client has since the process started.
+    pub manual_idle_ms: Option<u64>,
+    /// Why the last `HOLDFAST MOVEKEYS` failed; empty when it did not.
+    pub move_error: String,
+}
+
+impl OpenSlots {
+    /// True when no slot is marked and no key is misplaced.
+    pub fn is_empty(&self) -> bool {
+        self.migrating.is_empty() && self.importing.is_empty() && self.misplaced.is_empty()
+    }
+}
+
+/// Slots that are marked MIGRATING to, or IMPORTING from, one node.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SlotMark {
+    /// Node id of the other side.
+    pub peer_id: String,
+    /// The slots, as inclusive ranges.
     pub slots: Vec<(u16, u16)>,
 }
 
