@@ -42,6 +42,7 @@
 //! that may wait; the core's part never does. Not known here: how a slot changes its owner.
 
 mod consent;
+mod drain;
 pub(crate) mod export;
 mod flow;
 mod heir;
@@ -53,6 +54,7 @@ mod libraries;
 mod line;
 pub(crate) mod lost;
 mod mover;
+pub(crate) mod open_slots;
 pub(crate) mod peer;
 mod pieces;
 mod rate;
@@ -239,6 +241,8 @@ pub enum KeyOrder {
         /// Whether the claim stands.
         result: Result<(), String>,
     },
+    /// A step of `HOLDFAST MOVEKEYS`.
+    Drain(drain::Request),
     /// A MIGRATE came to its end.
     Delivered {
         /// The lock.
@@ -274,6 +278,7 @@ pub struct Migrations {
     pub(crate) told: told::Told,
     /// What this node knew of such keys when it was promoted, until the cluster has marked them.
     pub(crate) inherited: SlotSet,
+    last_report: open_slots::LastReport,
 }
 
 /// Carries out what others want of the keyspace.
@@ -286,6 +291,7 @@ pub(crate) fn on_order(core: &mut Core, order: KeyOrder) {
             }
         }
         KeyOrder::Look => {}
+        KeyOrder::Drain(request) => drain::on_request(core, request),
         KeyOrder::Close { job } => export::close(core, job),
         KeyOrder::Open { job, slots } => {
             export::open(core, job);
@@ -348,6 +354,7 @@ pub fn cron(core: &mut Core) {
     core.migrations.movers.cron();
     import::cron(core);
     clear_strays(core);
+    open_slots::cron(core);
     hide(core);
     told::tell(core);
 }
@@ -416,8 +423,8 @@ fn clear_strays(core: &mut Core) {
     let has_keys = |slot: &Slot| core.store.slot_len(*slot) > 0;
     // What SETSLOT and MIGRATE bring belongs here; what was here before went when that began.
     let comes = |slot: &Slot| core.routing.importing_from(*slot).is_some();
-    let idle: SlotSet = idle.iter().filter(|slot| !comes(slot)).collect();
-    let left: SlotSet = idle.difference(&mine).iter().filter(has_keys).collect();
+    let is_left = |slot: &Slot| has_keys(slot) && !comes(slot);
+    let left: SlotSet = idle.difference(&mine).iter().filter(is_left).collect();
     let clean = idle.difference(&left);
     // While the owner is dead, nobody knows whether it had them all.
     let lives = |slot: &Slot| core.routing.owner(*slot).is_some_and(|owner| !owner.failed);

@@ -43,6 +43,8 @@ pub struct Shared {
     pub bus: crate::bus::BusView,
     /// A stage at which slot migrations rest (DEBUG MIGRATION-HOLD); 0 for none.
     pub migration_held_at: AtomicU8,
+    /// Open slots and misplaced keys, as the core last reported them.
+    pub resharding: crate::migration::open_slots::Resharding,
     boot: AtomicU8,
 }
 
@@ -69,6 +71,7 @@ impl Shared {
             leave: crate::leave::Leave::default(),
             bus: crate::bus::BusView::default(),
             migration_held_at: AtomicU8::new(0),
+            resharding: crate::migration::open_slots::Resharding::default(),
             boot: AtomicU8::new(0),
         }
     }

@@ -37,6 +37,13 @@ impl Bus {
     }
 
     pub(super) fn command(&mut self, asker: Asker, command: ClusterCommand, facts: CommandFacts) {
+        use ClusterCommand::{AddSlots, DelSlots, SetSlots};
+        if matches!(
+            (&asker, &command),
+            (Asker::Client(_), SetSlots { .. } | AddSlots(_) | DelSlots(_))
+        ) {
+            migration::open_slots::note_manual_command(&self.shared);
+        }
         let token = self.note(asker);
         self.events.push_back(Event::Command { token, command, facts });
     }

@@ -44,6 +44,10 @@ impl Bus {
                 self.tell_core(FromBus::External { address, port, connection });
             }
             Order::Cluster(command) => self.command_without_facts(asker, command),
+            Order::MoveKeys { target, slots } => {
+                let started = self.jobs.move_keys(slots, target);
+                self.reply(asker, started.map(|()| Box::new(ReplyBuf::ok) as _));
+            }
             Order::Migration(order) => self.order_migration(asker, order),
         }
     }

@@ -254,6 +254,7 @@ pub(super) fn cluster_config(shared: &Shared) -> ClusterConfig {
         replica_no_failover: config.yes(Name::ClusterReplicaNoFailover),
         migration_barrier: number(Name::ClusterMigrationBarrier),
         allow_replica_migration: config.yes(Name::ClusterAllowReplicaMigration),
+        retains_unmoved_keys: !config.text(Name::HoldfastClusterId).is_empty(),
         repl_ping_period_ms: number(Name::ReplPingReplicaPeriod) * 1000,
         ..ClusterConfig::default()
     }

@@ -147,6 +147,7 @@ impl Bus {
         state.certificate = shared.tls.contexts().and_then(|contexts| contexts.shown.clone());
         state.certificate_fault = shared.tls.fault();
         state.migrations = self.jobs.states();
+        state.open_slots = crate::migration::open_slots::state(shared);
         state
     }
 }

@@ -6,9 +6,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use holdfast_wire::slot::key_slot;
+
 use super::spec::{Begin, Find};
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::migration::{Credentials, Freight, take_named};
+use crate::migration::{Credentials, Freight, open_slots, take_named};
 
 /// The commands of this file. With KEYS the third argument is an empty word and no key, which the
 /// specifications cannot say: [`find_keys`] does.
@@ -73,6 +75,9 @@ fn migrate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         ctx.reply.simple("NOKEY");
         return Ok(Outcome::Done);
     };
+    if keys.first().is_some_and(|key| ctx.core.routing.in_motion(key_slot(key))) {
+        open_slots::note_manual_command(&ctx.core.shared);
+    }
     let token = ctx.promise();
     let freight = Freight {
         lock: batch.lock,

@@ -3,9 +3,11 @@
 //! Pure: words in, an [`Order`] or the text of an error out. Not known here: who says it, and what
 //! comes of it.
 
+use holdfast_cluster::command::parse::slot_ranges;
 use holdfast_cluster::command::{ParseError, parse as parse_cluster};
-use holdfast_cluster::{ClusterCommand, host_and_port};
+use holdfast_cluster::{ClusterCommand, SlotChange, host_and_port};
 use holdfast_wire::id::{BootId, ClusterId, NodeId};
+use holdfast_wire::slot::SlotSet;
 
 use crate::migration;
 
@@ -51,10 +53,17 @@ pub(crate) enum Order {
         /// `external-port`; 0 for none.
         port: u16,
     },
-    /// A CLUSTER command, or `HOLDFAST ADOPT cluster-id`.
+    /// A CLUSTER command, `HOLDFAST ADOPT cluster-id` or `HOLDFAST SETSLOTS`.
     Cluster(ClusterCommand),
     /// `CLUSTER MIGRATESLOTS` and its sisters.
     Migration(migration::Order),
+    /// `HOLDFAST MOVEKEYS target start end [start end ...]`.
+    MoveKeys {
+        /// The node that imports the slots.
+        target: NodeId,
+        /// The slots.
+        slots: SlotSet,
+    },
 }
 
 impl Order {
@@ -67,7 +76,10 @@ impl Order {
             Self::Ping | Self::State | Self::Fence(_) | Self::Migration(migration::Order::List) => {
                 false
             }
-            Self::Dead { .. } | Self::External { .. } | Self::Migration(_) => true,
+            Self::Dead { .. }
+            | Self::External { .. }
+            | Self::Migration(_)
+            | Self::MoveKeys { .. } => true,
             Self::Cluster(command) => !matches!(
                 command,
                 CountFailureReports(_)
@@ -131,13 +143,43 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<Said<'a>, String> {
         }
         (b"external", [address, port]) => external(address, port).map(Said::Order),
         (b"external", _) => Err(arity("holdfast|external")),
+        (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(Said::Order),
+        (b"setslots", _) => Err(arity("holdfast|setslots")),
+        (b"movekeys", [target, ranges @ ..]) => {
+            Ok(Said::Order(Order::MoveKeys { target: node_id(target)?, slots: slots(ranges)? }))
+        }
+        (b"movekeys", _) => Err(arity("holdfast|movekeys")),
         _ => Err(format!("ERR unknown subcommand '{}' of HOLDFAST", shown(name))),
     }
 }
 
+fn node_id(word: &[u8]) -> Result<NodeId, String> {
+    NodeId::from_ascii(word).map_err(|error| format!("ERR {error}"))
+}
+
+fn slots(ranges: &[&[u8]]) -> Result<SlotSet, String> {
+    if ranges.is_empty() {
+        return Err("ERR at least one slot range is required".to_owned());
+    }
+    slot_ranges(ranges).map_err(|error| error.to_string())
+}
+
+/// `HOLDFAST SETSLOTS (IMPORTING id | MIGRATING id | NODE id | STABLE) start end [start end ...]`:
+/// `CLUSTER SETSLOT` for many slots, with one write of nodes.conf.
+fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<Order, String> {
+    let (change, ranges) = match (action.to_ascii_lowercase().as_slice(), rest) {
+        (b"stable", ranges) => (SlotChange::Stable, ranges),
+        (b"importing", [id, ranges @ ..]) => (SlotChange::Importing(node_id(id)?), ranges),
+        (b"migrating", [id, ranges @ ..]) => (SlotChange::Migrating(node_id(id)?), ranges),
+        (b"node", [id, ranges @ ..]) => (SlotChange::Node(node_id(id)?), ranges),
+        _ => return Err("ERR expected IMPORTING id, MIGRATING id, NODE id or STABLE".to_owned()),
+    };
+    Ok(Order::Cluster(ClusterCommand::SetSlots { slots: slots(ranges)?, change }))
+}
+
 /// The boot id is `-` or empty when the operator never saw one.
 fn dead<'a>(node: &[u8], boot_id: &[u8], config_epoch: &[u8]) -> Result<Said<'a>, String> {
-    let node = NodeId::from_ascii(node).map_err(|error| format!("ERR {error}"))?;
+    let node = node_id(node)?;
     let boot_id = match boot_id {
         b"" | b"-" => None,
         digits => Some(BootId::from_ascii(digits).map_err(|error| format!("ERR {error}"))?),
@@ -195,6 +237,9 @@ mod tests {
             format!("HOLDFAST DEAD {id} {} 7", "cd".repeat(16)),
             format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5 NODE {id}"),
             "CLUSTER CANCELSLOTMIGRATIONS".to_owned(),
+            "HOLDFAST SETSLOTS STABLE 0 5".to_owned(),
+            format!("HOLDFAST SETSLOTS IMPORTING {id} 0 5 9 9"),
+            format!("HOLDFAST MOVEKEYS {id} 0 5"),
             "HOLDFAST EXTERNAL cache-0-0.example.com:30001 6381".to_owned(),
         ] {
             assert_eq!(read(&line), Ok(true), "{line}");
@@ -208,6 +253,8 @@ mod tests {
         assert!(read("HOLDFAST DEAD x - 7").unwrap_err().starts_with("ERR failed to read an id"));
         assert!(read("HOLDFAST FENCE").unwrap_err().contains("holdfast|fence"));
         assert!(read("HOLDFAST EXTERNAL nowhere 6381").unwrap_err().contains("host:port"));
+        assert!(read("HOLDFAST SETSLOTS NODE").unwrap_err().contains("NODE id"));
+        assert!(read("HOLDFAST SETSLOTS STABLE").unwrap_err().contains("slot range"));
         assert!(read("CLUSTER FROB").unwrap_err().contains("'frob'"));
     }
 }

@@ -147,6 +147,7 @@ pub(crate) fn begin(
     if slots.iter().any(|slot| core.routing.importing_from(slot).is_some()) {
         return Err(CommandError::new("ERR some of the slots are being imported by SETSLOT"));
     }
+    super::open_slots::refuse_misplaced(core, &slots)?;
     if slots.iter().any(|slot| core.store.slot_len(slot) > 0) || lost::any_of(core, &slots) {
         lost::lose(core, &slots);
         core.migrations.lost.hurry();

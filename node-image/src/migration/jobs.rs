@@ -280,6 +280,11 @@ impl Jobs {
         }
     }
 
+    /// `HOLDFAST MOVEKEYS`.
+    pub(crate) fn move_keys(&self, slots: SlotSet, target: NodeId) -> Result<(), String> {
+        super::drain::start(self.road(), slots, target)
+    }
+
     /// All jobs as `HOLDFAST STATE` tells them.
     pub(crate) fn states(&self) -> Vec<MigrationState> {
         self.jobs.iter().map(|job| job.describe()).collect()

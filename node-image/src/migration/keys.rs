@@ -74,6 +74,11 @@ impl Locks {
         self.next
     }
 
+    /// The keys under this lock stay here, whether they arrive or not.
+    pub(super) fn keep(&mut self, lock: u64) {
+        self.dirty.extend(self.held.get(&lock).into_iter().flatten().cloned());
+    }
+
     /// Unlocks; gives the keys in the order in which they were locked, and for each whether it is
     /// dirty.
     fn unlock(&mut self, lock: u64) -> Vec<(usize, Vec<u8>, bool)> {
@@ -147,7 +152,7 @@ pub(crate) fn pack(core: &mut Core, db: usize, key: &[u8]) -> Option<Packed> {
 
 /// Deletes what arrived and unlocks everything; true when something that arrived has changed
 /// since and stays. Clients that waited are looked at again by the event loop later in this turn.
-fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
+pub(super) fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
     let keys = core.migrations.locks.unlock(lock);
     let suspects = &mut core.migrations.locks.suspects;
     let arrived = arrived.iter().filter_map(|at| keys.get(*at));

@@ -17,6 +17,7 @@ mod long_moves;
 mod migration;
 mod next_life;
 mod nodes;
+mod open_slots;
 mod passwords;
 mod pubsub;
 mod rolling;

@@ -1,0 +1,103 @@
+//! A node that an operator manages keeps, reports and moves the keys that a manual reshard leaves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Instant;
+
+use holdfast_wire::state::OpenSlots;
+
+use crate::migration::{PLAIN, check, writer};
+use crate::nodes::{Cluster, Server, until};
+
+/// The slot of the key `b`, which the first node owns.
+const SLOT: (u16, u16) = (3300, 3300);
+
+fn managed(replicas: usize) -> Cluster {
+    let id = "a".repeat(40);
+    let options = ["--holdfast-cluster-id", &id, "--enable-debug-command", "yes"];
+    Cluster::create(3, replicas, &options)
+}
+
+fn until_reported(node: &Server, what: &str, holds: impl Fn(&OpenSlots) -> bool) -> OpenSlots {
+    until(what, || node.state().open_slots.filter(&holds))
+}
+
+fn idle_ms(node: &Server) -> u64 {
+    until("it reports", || node.state().open_slots?.manual_idle_ms)
+}
+
+fn migrate_slot(source: &Server, target: &Server) {
+    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", target.id());
+    assert_eq!(source.ask(&order), "OK");
+}
+
+fn until_job_fails(source: &Server) -> String {
+    until("the job ends", || {
+        let job = source.state().migrations.pop().filter(|job| job.state != "running")?;
+        assert_eq!(job.state, "failed");
+        Some(job.error)
+    })
+}
+
+#[test]
+fn keys_of_a_slot_that_is_taken_by_hand_are_reported_and_no_migration_deletes_them() {
+    let cluster = managed(0);
+    let (former, taker) = (&cluster.nodes[0], &cluster.nodes[1]);
+    assert_eq!(former.ask("SET b 1"), "OK");
+    assert_eq!(taker.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", former.id())), "OK");
+    assert_eq!(taker.ask(&format!("CLUSTER SETSLOT 3300 NODE {}", taker.id())), "OK");
+    until_reported(former, "the key is reported", |open| open.misplaced == [SLOT]);
+    let (later, earlier) = (idle_ms(taker), idle_ms(former));
+    assert!(later < earlier, "SETSLOT is noted as later than the ADDSLOTS of the creation");
+    migrate_slot(taker, former);
+    assert!(until_job_fails(taker).contains("slot 3300 has keys here"));
+    assert_eq!(former.ask("CLUSTER COUNTKEYSINSLOT 3300"), "1");
+}
+
+#[test]
+fn keys_that_migrate_brings_into_an_interrupted_slot_migration_are_not_deleted_with_it() {
+    let cluster = managed(0);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    assert_eq!(source.ask("SET b 1"), "OK");
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
+    migrate_slot(source, target);
+    until("the copy has begun", || {
+        let jobs = target.state().migrations;
+        jobs.iter().any(|job| job.bytes_moved > 0).then_some(())
+    });
+    assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())), "OK");
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
+    until_job_fails(source);
+    let mut connection = source.open();
+    let port = target.port.to_string();
+    connection.call(&["MIGRATE", "127.0.0.1", &port, "b", "0", "60000"]).unwrap();
+    until_reported(target, "the key is reported", |open| open.misplaced == [SLOT]);
+    assert_eq!(target.ask("CLUSTER SETSLOT 3300 STABLE"), "OK");
+    let report = until_reported(target, "the slot is closed", |open| open.importing.is_empty());
+    assert_eq!(report.misplaced, [SLOT]);
+}
+
+#[test]
+fn movekeys_empties_open_slots_under_writes() {
+    let cluster = managed(1);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let began = Instant::now();
+    let stop = Arc::new(AtomicBool::new(false));
+    let writer = writer(PLAIN, cluster.ports(), Arc::clone(&stop));
+    until("there are keys", || (source.ask("DBSIZE").parse::<u32>().unwrap() > 50).then_some(()));
+    let order = |node: &Server, words: String| {
+        assert_eq!(node.control().text(&format!("HOLDFAST {words} 0 3999")), "OK");
+    };
+    order(target, format!("SETSLOTS IMPORTING {}", source.id()));
+    order(source, format!("SETSLOTS MIGRATING {}", target.id()));
+    until("the slots are empty", || {
+        order(source, format!("MOVEKEYS {}", target.id()));
+        source.state().open_slots.filter(|open| open.drained == [(0, 3999)])
+    });
+    order(target, format!("SETSLOTS NODE {}", target.id()));
+    until_reported(source, "the slots are closed", OpenSlots::is_empty);
+    let elapsed_ms = began.elapsed().as_millis() as u64;
+    assert!(idle_ms(source) >= elapsed_ms, "the operator's commands are not a person's");
+    stop.store(true, Relaxed);
+    check(&cluster.ports(), &writer.join().unwrap());
+}
