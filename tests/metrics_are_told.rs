@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use holdfast::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics};
 use holdfast_node::admin::{Facts, metrics_text};
-use holdfast_wire::state::NodeRole;
+use holdfast_wire::state::{NodeRole, VolumeState};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -78,7 +78,7 @@ fn of_operator() -> Families {
 
 /// Those of a replica in a cluster: it tells all that a primary does, and more.
 fn of_node() -> Families {
-    let mut facts = Facts::default();
+    let mut facts = Facts { volume: Some(VolumeState::default()), ..Facts::default() };
     facts.health.cluster_enabled = true;
     facts.health.role = NodeRole::Replica;
     families(&metrics_text(facts).unwrap())

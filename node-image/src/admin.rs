@@ -1,4 +1,4 @@
-//! The admin port: `/metrics`, `/livez`, `/readyz` and `/startupz` over HTTP.
+//! The admin port: `/metrics`, `/livez`, `/readyz`, `/readyz/writes` and `/startupz` over HTTP.
 //!
 //! It has a thread and a small tokio runtime of its own, so that a scrape neither waits for a
 //! command nor delays one. What it tells is read through one function at the moment of the
@@ -27,7 +27,7 @@ pub use self::metrics::render as metrics_text;
 use crate::config::Name;
 use crate::event_loop::listen_at;
 use crate::shared::Shared;
-use holdfast_wire::state::NodeRole;
+use holdfast_wire::state::{NodeRole, VolumeState};
 
 /// Connections served at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -69,6 +69,7 @@ pub struct Facts {
     pub packets_refused: u64,
     pub messages_lost: u64,
     pub migrations_running: u64,
+    pub volume: Option<VolumeState>,
 }
 
 impl Facts {
@@ -165,9 +166,17 @@ fn route(path: &str, facts: &impl Fn() -> Facts) -> Response<Full<Bytes>> {
             }
         },
         "/livez" => verdict(facts().health.alive()),
-        "/readyz" => verdict(facts().health.ready()),
+        "/readyz" => readiness(&facts().health),
+        "/readyz/writes" => verdict(facts().health.ready_for_writes()),
         "/startupz" => verdict(facts().health.started()),
         _ => plain(StatusCode::NOT_FOUND, "not found\n".to_owned()),
+    }
+}
+
+fn readiness(health: &Health) -> Response<Full<Bytes>> {
+    match (health.ready(), health.degraded()) {
+        (Ok(()), Some(reason)) => plain(StatusCode::OK, format!("degraded: {reason}\n")),
+        (ready, _) => verdict(ready),
     }
 }
 

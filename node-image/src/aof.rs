@@ -7,6 +7,7 @@
 //! Not known here: the disk ([`crate::disk`]), the formats (`holdfast-store`).
 
 pub mod boot;
+mod faults;
 mod info;
 pub mod load;
 pub mod mark;
@@ -19,7 +20,7 @@ pub mod set;
 use std::path::PathBuf;
 
 use crate::clients::ClientId;
-use crate::commands::{AnswerToken, CommandError};
+use crate::commands::AnswerToken;
 use crate::config::{Config, Name};
 use crate::core::Core;
 use crate::disk::snapshot::{self, Purpose, Snapshots};
@@ -28,6 +29,8 @@ use scribe::Scribe;
 use set::AofNames;
 
 pub use boot::{BootError as LoadError, await_adoption, load};
+pub(crate) use faults::on_file_written;
+pub use faults::refuse_write;
 pub use info::append_info;
 pub(crate) use reload::want_reload;
 use rewrite::{Rewrite, may_rewrite, outgrown, start_rewrite};
@@ -51,6 +54,7 @@ pub struct Persistence {
     pub mark: mark::Mark,
     pub(crate) boot: boot::Boot,
     aof: Aof,
+    size_sample: faults::SizeSample,
 }
 
 /// The append-only file.
@@ -68,7 +72,8 @@ struct Aof {
     rewrite: Option<Rewrite>,
     /// A rewrite is to begin at the end of this turn, or as soon as it can.
     wanted: bool,
-    last_rewrite_ok: bool,
+    /// Why the last rewrite failed.
+    rewrite_error: Option<String>,
     last_rewrite_s: i64,
     retry_at_ms: i64,
     rewrites: u64,
@@ -101,6 +106,7 @@ impl Persistence {
             save: save::SaveState::default(),
             mark: mark::Mark::default(),
             boot: boot::Boot::default(),
+            size_sample: faults::SizeSample::default(),
             aof: Aof {
                 open: false,
                 reload: Vec::new(),
@@ -110,7 +116,7 @@ impl Persistence {
                 synced: 0,
                 rewrite: None,
                 wanted: false,
-                last_rewrite_ok: true,
+                rewrite_error: None,
                 last_rewrite_s: -1,
                 retry_at_ms: 0,
                 rewrites: 0,
@@ -430,6 +436,7 @@ pub fn cron(core: &mut Core) {
     }
     mark::cron(core);
     save::cron(core);
+    faults::publish(core);
 }
 
 /// The configuration has changed. A file that is switched on begins with this turn, so that the
@@ -463,24 +470,4 @@ fn close(core: &mut Core) {
 /// stand between its MULTI and its EXEC in the log.
 pub fn is_inside_transaction(core: &Core) -> bool {
     core.clients.get(core.primary_client).is_some_and(|client| client.multi.is_some())
-}
-
-/// Why a write must be refused, if it must.
-pub fn refuse_write(core: &Core) -> Option<CommandError> {
-    let persistence = &core.persistence;
-    let aof = &persistence.aof;
-    let error = aof.failed.as_ref().or(aof.refused.as_ref()).or(aof.lost.as_ref());
-    let error = error.or(persistence.mark.failure());
-    if let Some(error) = error {
-        return Some(CommandError::text(format!(
-            "MISCONF Errors writing to the AOF file: {error}"
-        )));
-    }
-    save::refuses_write(core).then_some(CommandError::new(
-        "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist \
-         to disk. Commands that may modify the data set are disabled, because this instance is \
-         configured to report errors during writes if RDB snapshotting fails \
-         (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the \
-         RDB error.",
-    ))
 }

@@ -17,6 +17,7 @@ pub mod lock;
 pub mod log_reader;
 pub mod snapshot;
 pub mod spool;
+pub mod status;
 pub mod thread;
 
 use std::io;
@@ -33,7 +34,7 @@ use crate::core::Core;
 use crate::latency::Event;
 use crate::messages::{Outbox, ToBus, ToCore, mailbox};
 use crate::replication;
-use crate::stats::Gauge;
+use crate::shared::Shared;
 
 use keeper::ToKeeper;
 
@@ -248,32 +249,34 @@ pub fn fence_path(config: &Config) -> PathBuf {
 }
 
 /// Starts the keeper of nodes.conf, when this is a node of a cluster.
-pub fn start_keeper(config: &Config, bus: Outbox<ToBus>) -> io::Result<Outbox<ToKeeper>> {
+pub fn start_keeper(shared: &Shared, bus: Outbox<ToBus>) -> io::Result<Outbox<ToKeeper>> {
+    let config = shared.config.load();
     let (to_keeper, mailbox) = mailbox(None);
     if config.cluster_enabled() {
-        keeper::start(path_in_dir(config, config.text(Name::ClusterConfigFile)), mailbox, bus)?;
+        let path = path_in_dir(&config, config.text(Name::ClusterConfigFile));
+        keeper::start(path, mailbox, bus, Arc::clone(&shared.stats.disk))?;
     }
     Ok(to_keeper)
 }
 
-/// Starts the disk thread.
+/// Starts the disk thread, and the thread that measures free space.
 pub fn start(
-    config: &Arc<Config>,
+    shared: &Arc<Shared>,
     mailbox: Receiver<ToDisk>,
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
     keeper: Outbox<ToKeeper>,
-    waiting_bytes: Arc<Gauge>,
 ) -> io::Result<()> {
+    status::start(shared)?;
+    let config = shared.config.load_full();
     let setup = thread::Setup {
-        mark: mark_path(config),
-        fence: fence_path(config),
+        mark: mark_path(&config),
+        fence: fence_path(&config),
         core,
         bus,
         keeper,
-        waiting_bytes,
+        waiting_bytes: Arc::clone(&shared.stats.aof_waiting_bytes),
     };
-    let config = Arc::clone(config);
     let run = move || {
         crate::processors::bind(&config, Name::BioCpulist);
         thread::run(setup, &mailbox);
@@ -316,6 +319,11 @@ fn dispatch_end(
     purpose: snapshot::Purpose,
     result: Result<u64, String>,
 ) {
+    if let Ok(bytes) = result
+        && !matches!(purpose, snapshot::Purpose::Sync)
+    {
+        aof::on_file_written(core, bytes);
+    }
     match purpose {
         snapshot::Purpose::Save(save) => aof::save::on_encoded(core, run, save, result),
         snapshot::Purpose::Rewrite { temporary } => aof::on_base(core, temporary, result),

@@ -158,11 +158,10 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     })?;
     let bus_parts = bus::open(&config)?;
     let to_bus = bus_parts.outbox();
-    let waiting = Arc::clone(&shared.stats.aof_waiting_bytes);
     let to_keeper =
-        disk::start_keeper(&config, to_bus.clone()).map_err(system("start a thread"))?;
+        disk::start_keeper(&shared, to_bus.clone()).map_err(system("start a thread"))?;
     let keeper = to_keeper.clone();
-    disk::start(&config, disk_mailbox, to_core.clone(), to_bus.clone(), keeper, waiting)
+    disk::start(&shared, disk_mailbox, to_core.clone(), to_bus.clone(), keeper)
         .map_err(system("start the disk thread"))?;
     watch_signals(to_core.clone(), Arc::clone(&shared))?;
     let mut core = Core::new(Parts {

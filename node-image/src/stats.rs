@@ -123,6 +123,8 @@ pub struct Stats {
     pub longest_slice_us: Gauge,
     /// Bytes on their way into the append-only file; the disk thread counts them down.
     pub aof_waiting_bytes: Arc<Gauge>,
+    /// Free space and disk faults.
+    pub disk: Arc<crate::disk::status::DiskStatus>,
     /// Connected clients.
     pub clients: Gauge,
     /// Clients that wait in a blocking command.

@@ -137,3 +137,57 @@ tests:
       - {series: 'redis_master_link_up{pod="other"}', values: "0x68"}
     promql_expr_test:
       - {eval_time: 15m, expr: 'count(ALERTS{alertname="HoldfastReplicaWithoutPrimary",alertstate="firing"})', exp_samples: []}
+  - name: a volume is nearly full, then grown
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_volume_capacity_bytes{pod="cache-0-0"}', values: "100x160"}
+      - {series: 'holdfast_volume_available_bytes{pod="cache-0-0"}', values: "20x80 10x70 60x8"}
+      - {series: 'holdfast_volume_rewrite_bytes{pod="cache-0-0"}', values: "5x160"}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 34m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+      - eval_time: 36m
+        expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - {eval_time: 39m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+  - name: the next snapshot does not fit
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_volume_capacity_bytes{pod="cache-0-0"}', values: "100x160"}
+      - {series: 'holdfast_volume_available_bytes{pod="cache-0-0"}', values: "40x160"}
+      - {series: 'holdfast_volume_rewrite_bytes{pod="cache-0-0"}', values: "50x160"}
+    promql_expr_test:
+      - eval_time: 16m
+        expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: a node without persistence needs no space
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_volume_capacity_bytes{pod="cache-0-0"}', values: "100x160"}
+      - {series: 'holdfast_volume_available_bytes{pod="cache-0-0"}', values: "5x160"}
+      - {series: 'holdfast_volume_rewrite_bytes{pod="cache-0-0"}', values: "0x160"}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+  - name: the disk refuses writes, then has space again
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_disk_fault{pod="cache-0-0"}', values: "0x8 1x40 0x8"}
+      - {series: 'holdfast_disk_writes_refused{pod="cache-0-0"}', values: "0x8 1x40 0x8"}
+    promql_expr_test:
+      - {eval_time: 2m30s, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}
+      - eval_time: 3m
+        expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - {eval_time: 10m, expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 13m, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}
+  - name: snapshots fail while writes go on
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_disk_fault{pod="cache-0-0"}', values: "0x8 1x40"}
+      - {series: 'holdfast_disk_writes_refused{pod="cache-0-0"}', values: "0x49"}
+    promql_expr_test:
+      - {eval_time: 6m, expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})', exp_samples: []}
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - {eval_time: 8m, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}

@@ -66,6 +66,32 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} uses more than 90 % of maxmemory."
           description: Writes will be refused or keys evicted, as maxmemory-policy says. More shards or more memory help.
+      - alert: HoldfastVolumeNearlyFull
+        # Nodes without persistence report 0 rewrite bytes. During a rewrite its own temporary file
+        # takes space, hence the 15 minutes.
+        expr: >-
+          (holdfast_volume_available_bytes < 0.15 * holdfast_volume_capacity_bytes
+          or holdfast_volume_available_bytes < holdfast_volume_rewrite_bytes)
+          and holdfast_volume_rewrite_bytes > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The volume of {{ $labels.pod }} has only {{ $value | humanize1024 }}B left."
+          description: Less than 15 % is free, or less than the next snapshot needs. A full volume stops writes. Increase spec.storage.size.
+      - alert: HoldfastDiskRefusesWrites
+        expr: holdfast_disk_writes_refused == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.pod }} refuses writes because of its disk."
+          description: Writers get MISCONF; reads still work. The pod's /readyz and its log name the error. If the volume is full, increase spec.storage.size.
+      - alert: HoldfastDiskFault
+        expr: holdfast_disk_fault == 1 unless holdfast_disk_writes_refused == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pod }} cannot write a snapshot, an append-only base or nodes.conf."
+          description: Its files fall behind or keep growing, or it cannot vote in a failover. The pod's /readyz and its log name the error.
       - alert: HoldfastReplicaWithoutPrimary
         expr: redis_master_link_up{holdfast_dev_cluster!=""} == 0
         for: 5m

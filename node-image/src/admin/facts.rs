@@ -45,6 +45,7 @@ pub(super) fn of(shared: &Shared) -> Facts {
         packets_read,
         packets_refused,
         messages_lost: shared.bus.messages_lost(),
+        volume: stats.disk.volume(),
         // Each is counted where it comes from.
         migrations_running: state
             .migrations
@@ -74,6 +75,7 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
         replica_in_sync: shared.stats.link_up.get() != 0,
         bus_idle_ms: if cluster_enabled { idle(shared.bus.tick_ms()) } else { 0 },
         core_idle_ms: idle(core_tick_ms),
+        disk_fault: shared.stats.disk.fault(),
     }
 }
 

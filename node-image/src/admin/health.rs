@@ -7,6 +7,8 @@
 
 use holdfast_wire::state::{BootState, NodeRole};
 
+use crate::disk::status::DiskFault;
+
 /// A bus thread that has not turned for this long is stuck.
 const BUS_STUCK_MS: u64 = 20_000;
 
@@ -38,6 +40,8 @@ pub struct Health {
     pub bus_idle_ms: u64,
     /// Milliseconds since the core last turned or ticked.
     pub core_idle_ms: u64,
+    /// The current disk fault.
+    pub disk_fault: Option<DiskFault>,
 }
 
 /// Fine, or the reason why not.
@@ -93,6 +97,26 @@ impl Health {
             }
             NodeRole::Replica | NodeRole::Primary => Ok(()),
         }
+    }
+
+    /// What is wrong with the disk. It does not fail [`Health::ready`]: the volumes of a cluster
+    /// fill up at about the same time, so its Service would lose every endpoint while the nodes can
+    /// still serve reads.
+    pub fn degraded(&self) -> Option<String> {
+        let fault = self.disk_fault.as_ref()?;
+        let effect = if fault.refuses_writes { "writes are refused; " } else { "" };
+        Some(format!("{effect}{}", fault.message))
+    }
+
+    /// True while write commands fail because of the disk.
+    pub fn refuses_writes(&self) -> bool {
+        self.disk_fault.as_ref().is_some_and(|fault| fault.refuses_writes)
+    }
+
+    /// The node is ready, and its disk takes writes.
+    pub fn ready_for_writes(&self) -> Verdict {
+        self.ready()?;
+        self.degraded().filter(|_| self.refuses_writes()).map_or(Ok(()), Err)
     }
 }
 

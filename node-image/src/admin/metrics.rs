@@ -68,6 +68,7 @@ impl Collector for Facts {
         self.server(&mut sheet)?;
         self.traffic(&mut sheet)?;
         self.keyspace(&mut sheet)?;
+        self.disk(&mut sheet)?;
         self.replication(&mut sheet)?;
         if self.health.cluster_enabled { self.cluster(&mut sheet) } else { Ok(()) }
     }
@@ -114,6 +115,35 @@ impl Facts {
         sheet.counter("redis_keyspace_misses", "Lookups that did not", self.misses)?;
         sheet.counter("redis_expired_keys", "Keys that expired", self.expired)?;
         sheet.counter("redis_evicted_keys", "Keys evicted for memory", self.evicted)
+    }
+
+    fn disk(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+        sheet.gauge(
+            "holdfast_disk_fault",
+            "1 while the append-only file, a snapshot or nodes.conf cannot be written",
+            u64::from(self.health.disk_fault.is_some()),
+        )?;
+        sheet.gauge(
+            "holdfast_disk_writes_refused",
+            "1 while write commands get MISCONF because of the disk",
+            u64::from(self.health.refuses_writes()),
+        )?;
+        let Some(volume) = self.volume else { return Ok(()) };
+        sheet.gauge(
+            "holdfast_volume_capacity_bytes",
+            "Size of the file system that holds the data directory",
+            volume.capacity_bytes,
+        )?;
+        sheet.gauge(
+            "holdfast_volume_available_bytes",
+            "Bytes that the node can still write to the data directory",
+            volume.available_bytes,
+        )?;
+        sheet.gauge(
+            "holdfast_volume_rewrite_bytes",
+            "Estimated space that the next snapshot or rewrite needs; 0 without persistence",
+            volume.rewrite_bytes,
+        )
     }
 
     fn replication(&self, sheet: &mut Sheet<'_>) -> fmt::Result {

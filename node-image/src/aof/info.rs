@@ -30,11 +30,19 @@ pub fn append_info(core: &Core, out: &mut String) {
         u8::from(aof.wanted),
         aof.last_rewrite_s,
         aof.rewrite.as_ref().map_or(-1, running),
-        status(aof.last_rewrite_ok),
+        status(aof.rewrite_error.is_none()),
         aof.rewrites,
         status(aof.refused.is_none() && aof.failed.is_none() && aof.lost.is_none()),
         core.store.side_buffer_bytes(),
     );
+    if let Some(volume) = core.shared.stats.disk.volume() {
+        let _ = write!(
+            out,
+            "holdfast_volume_capacity_bytes:{}\r\nholdfast_volume_available_bytes:{}\r\n\
+             holdfast_volume_rewrite_bytes:{}\r\n",
+            volume.capacity_bytes, volume.available_bytes, volume.rewrite_bytes,
+        );
+    }
     if aof.open {
         let _ = write!(
             out,

@@ -175,7 +175,7 @@ fn end(core: &mut Core, result: Result<(), String>) {
     let aof = &mut core.persistence.aof;
     let Some(rewrite) = aof.rewrite.take() else { return };
     aof.last_rewrite_s = (now_ms - rewrite.began_ms) / 1000;
-    aof.last_rewrite_ok = result.is_ok();
+    aof.rewrite_error = result.clone().err();
     let is_whole = result.is_ok() || !rewrite.is_first;
     match result {
         Ok(()) => {

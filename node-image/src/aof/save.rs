@@ -51,7 +51,8 @@ pub struct SaveState {
     began_ms: Option<i64>,
     publishing: Option<Publishing>,
     last_ms: i64,
-    last_ok: bool,
+    /// Why the last snapshot failed.
+    error: Option<String>,
     last_try_ms: i64,
     last_took_s: i64,
     saves: u64,
@@ -65,7 +66,7 @@ impl Default for SaveState {
             began_ms: None,
             publishing: None,
             last_ms: 0,
-            last_ok: true,
+            error: None,
             last_try_ms: 0,
             last_took_s: -1,
             saves: 0,
@@ -83,6 +84,10 @@ impl SaveState {
     /// Unix time of the last success (at first: of the start) in seconds.
     pub fn last_s(&self) -> i64 {
         self.last_ms / 1000
+    }
+
+    pub(super) fn error(&self) -> Option<&String> {
+        self.error.as_ref()
     }
 
     pub(super) fn begin(&mut self, now_ms: i64) {
@@ -141,7 +146,7 @@ pub fn save_now(core: &mut Core) -> Result<(), String> {
     }
     // Writes go on after a SAVE that failed: who ordered it has heard of it.
     if result.is_ok() {
-        saved(core, save.changes, true);
+        saved(core, save.changes, Ok(()));
         super::on_saved(core, save.outdates_file);
     }
     result
@@ -210,9 +215,9 @@ pub fn forget_all(core: &mut Core) {
         return;
     }
     // A failure is in the log and in INFO, and stops writes like that of any other snapshot.
-    if save_now(core).is_err() {
+    if let Err(error) = save_now(core) {
         core.persistence.save.last_try_ms = core.now_ms;
-        saved(core, 0, false);
+        saved(core, 0, Err(error));
     }
 }
 
@@ -259,12 +264,12 @@ fn ended(core: &mut Core, changes: u64, result: Result<(), String>) {
     if let Some(began_ms) = core.persistence.save.began_ms.take() {
         core.persistence.save.last_took_s = (core.now_ms - began_ms) / 1000;
     }
-    saved(core, changes, result.is_ok());
+    saved(core, changes, result);
 }
 
-fn saved(core: &mut Core, changes: u64, ok: bool) {
-    core.persistence.save.last_ok = ok;
-    if ok {
+fn saved(core: &mut Core, changes: u64, result: Result<(), String>) {
+    core.persistence.save.error = result.err();
+    if core.persistence.save.error.is_none() {
         core.changes_since_save = core.changes_since_save.saturating_sub(changes);
         core.persistence.save.last_ms = core.now_ms;
         core.persistence.save.saves += 1;
@@ -284,7 +289,7 @@ pub(super) fn soon(core: &mut Core) {
 /// Begins a snapshot when a save point is reached.
 pub(super) fn cron(core: &mut Core) {
     let state = &core.persistence.save;
-    let patient = state.last_ok || core.now_ms - state.last_try_ms > RETRY_MS;
+    let patient = state.error.is_none() || core.now_ms - state.last_try_ms > RETRY_MS;
     if state.is_running() || !patient {
         return;
     }
@@ -308,7 +313,7 @@ pub(super) fn cron(core: &mut Core) {
 
 /// True when writes are refused because the last snapshot failed.
 pub(super) fn refuses_write(core: &Core) -> bool {
-    !core.persistence.save.last_ok
+    core.persistence.save.error.is_some()
         && core.config.yes(Name::StopWritesOnBgsaveError)
         && !core.config.save_points().is_empty()
 }
@@ -326,7 +331,7 @@ pub(super) fn append_info(core: &Core, out: &mut String) {
             state.is_running() || core.persistence.snapshots.any(|p| matches!(p, Purpose::Sync))
         ),
         state.last_s(),
-        if state.last_ok { "ok" } else { "err" },
+        if state.error.is_none() { "ok" } else { "err" },
         state.last_took_s,
         state.began_ms.map_or(-1, |began_ms| (core.now_ms - began_ms) / 1000),
         state.saves,

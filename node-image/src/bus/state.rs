@@ -133,6 +133,8 @@ impl Bus {
         crate::VERSION.clone_into(&mut state.version);
         state.keys = size(&shared.stats.keys);
         state.used_bytes = size(&shared.stats.used_bytes);
+        state.volume = shared.stats.disk.volume();
+        state.disk_fault = shared.stats.disk.fault().map(|fault| fault.message).unwrap_or_default();
         state.owes_file = shared.stats.owes_file.get() != 0;
         state.fence_token = self.controls.fence();
         let users = shared.users.load();

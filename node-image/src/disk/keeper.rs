@@ -13,6 +13,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use holdfast_cluster::{Persist, Ticket};
 
 use super::durable;
 use super::journal::{self, Journal};
+use super::status::DiskStatus;
 use crate::messages::{Outbox, ToBus};
 
 /// How long nodes.conf may lie behind its journal, and how often it is replaced at most.
@@ -74,10 +76,12 @@ pub fn start(
     nodes_conf: PathBuf,
     mailbox: Receiver<ToKeeper>,
     bus: Outbox<ToBus>,
+    status: Arc<DiskStatus>,
 ) -> io::Result<()> {
     let keeper = Keeper {
         path: nodes_conf,
         bus,
+        status,
         journal: None,
         creating: None,
         behind: None,
@@ -93,6 +97,7 @@ pub fn start(
 struct Keeper {
     path: PathBuf,
     bus: Outbox<ToBus>,
+    status: Arc<DiskStatus>,
     journal: Option<Journal>,
     creating: Option<JoinHandle<io::Result<Journal>>>,
     /// The newest text that is in the journal only.
@@ -156,10 +161,13 @@ impl Keeper {
     }
 
     fn answer(&self, ticket: Ticket, kept: io::Result<()>) {
-        if let Err(error) = &kept {
-            tracing::error!("failed to write {}: {error}", self.path.display());
-        }
         let is_durable = kept.is_ok() && !self.disk_failed;
+        let error =
+            kept.err().map(|error| format!("failed to write {}: {error}", self.path.display()));
+        if let Some(error) = &error {
+            tracing::error!("{error}");
+        }
+        self.status.set_nodes_conf(error);
         self.bus.send(if is_durable {
             ToBus::Persisted { ticket }
         } else {
@@ -266,7 +274,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let (keeper, inbox) = mailbox(None);
             let (bus, answers) = mailbox(None);
-            start(dir.path().join("nodes.conf"), inbox, bus).unwrap();
+            start(dir.path().join("nodes.conf"), inbox, bus, Arc::default()).unwrap();
             Self { dir, keeper, answers }
         }
 

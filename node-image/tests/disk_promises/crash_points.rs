@@ -7,10 +7,10 @@
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use super::faulty_disk::{self, FaultyDisk, Note};
 use super::servers::{Connection, Server, until};
 
 /// By default every seventh of so many points.
@@ -36,20 +36,13 @@ struct Acknowledged {
     slots: usize,
 }
 
-/// What the disk tells: whether the fault was met, and how many writes it has synced.
-fn notes(path: &Path) -> (bool, usize) {
-    let bytes = std::fs::read(path).unwrap();
-    let number = |at: usize| i64::from_ne_bytes(bytes.as_chunks().0[at]) as usize;
-    (number(1) == 1, number(2))
-}
-
 /// Works until the node has gone, refuses, or has lived through a round behind the fault.
-fn work(port: u16, notes_path: &Path, seen: &mut Acknowledged) -> Option<()> {
+fn work(port: u16, disk: &FaultyDisk, seen: &mut Acknowledged) -> Option<()> {
     let mut client = Connection::open(port).ok()?;
     let mut call = |words: &str| client.call(&words.split(' ').collect::<Vec<_>>()).ok();
     (call(&format!("CLUSTER ADDSLOTS {SLOT}"))? == "OK").then(|| seen.slots += 1)?;
     for round in 0.. {
-        let is_last = notes(notes_path).0;
+        let is_last = disk.get(Note::IsMet) == 1;
         for step in 0..ROUND {
             let n = seen.writes;
             let reply = until("the cluster is up", || {
@@ -79,29 +72,20 @@ fn work(port: u16, notes_path: &Path, seen: &mut Acknowledged) -> Option<()> {
 }
 
 /// Tells how many writes were owed.
-fn try_point(point: Point, ports: (u16, u16), disk: &Path) -> usize {
+fn try_point(point: Point, ports: (u16, u16), library: &Path) -> usize {
     let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let args = "--cluster-enabled yes --cluster-require-full-coverage no --databases 1 \
                 --appendonly yes --appendfsync";
     let args: Vec<&str> = args.split_whitespace().chain([point.policy]).collect();
     let mut server = Server::ours_at(ports, root.path(), &args);
-    let notes_path = root.path().join("notes");
-    std::fs::write(&notes_path, [0; 24]).unwrap();
-    server.launch_under(&[
-        "env",
-        &format!("LD_PRELOAD={}", disk.display()),
-        &format!("FAULT_AT={}", point.nth),
-        &format!("FAULT_ERRNO={}", point.errno),
-        &format!("FAULT_NOTES={}", notes_path.display()),
-    ]);
+    let disk = FaultyDisk::failing(&mut server, library, point.nth, point.errno);
     let mut seen = Acknowledged::default();
     if server.is_ready_or_gone() {
-        work(server.port, &notes_path, &mut seen);
+        work(server.port, &disk, &mut seen);
     }
     server.kill();
-    let (is_met, synced) = notes(&notes_path);
-    assert!(is_met, "{point:?} was not met\n{}", server.log());
-    let owed = if point.policy == "always" { seen.writes } else { synced };
+    assert!(disk.get(Note::IsMet) == 1, "{point:?} was not met\n{}", server.log());
+    let owed = if point.policy == "always" { seen.writes } else { disk.get(Note::SyncedKeys) };
     if let Err(wrong) = check(&mut server, &seen, owed, point.nth.is_multiple_of(50)) {
         panic!("{point:?}, {seen:?}: {wrong}\n{}", server.log());
     }
@@ -147,19 +131,10 @@ fn check(
     Ok(())
 }
 
-fn build_disk(place: &Path) -> PathBuf {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/disk_promises/faulty_disk.c");
-    let disk = place.join("faulty_disk.so");
-    let built =
-        Command::new("cc").args(["-O1", "-shared", "-fPIC", source, "-o"]).arg(&disk).status();
-    assert!(built.unwrap().success());
-    disk
-}
-
 #[test]
 fn a_node_comes_back_with_what_it_owes_whichever_disk_operation_fails_or_is_its_last() {
     let place = tempfile::tempdir().unwrap();
-    let disk = build_disk(place.path());
+    let disk = faulty_disk::build(place.path());
     let wished = std::env::var("HOLDFAST_CRASH_POINTS").map(|text| text.parse().unwrap());
     let (last, step) = wished.map_or((POINTS, 7), |last| (last, 1));
     // Below those that the kernel gives to connections, of which there are many meanwhile.

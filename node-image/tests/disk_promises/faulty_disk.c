@@ -1,9 +1,9 @@
 /* A disk that fails at the n-th call that changes it, counted over all threads; see crash_points.rs.
  *
- *   FAULT_AT     the number of the call, from 1
- *   FAULT_ERRNO  what it fails with; 0: the power goes in the middle of it
- *   FAULT_NOTES  a file that gets three numbers: calls so far, whether the fault was met, and how
- *                many keys ":w:<n>" were written to an increment before a sync of it
+ *   FAULT_AT     the number of the call, from 1; 0: none
+ *   FAULT_ERRNO  what it fails with; 0: the power goes in the middle of it; -1: the process is
+ *                killed before it
+ *   FAULT_NOTES  a file of 64-bit numbers that the test shares, see `notes`
  *
  * When the power goes, each file keeps what was synced and a random part of what it has grown by
  * since. Names stay as they are: a rename without a sync of its directory is not undone. */
@@ -23,7 +23,13 @@
 /* A descriptor of its own keeps each inode's number from being used again. */
 static struct file { ino_t inode; int fd; off_t synced; int64_t keys; } files[900], *failing;
 static size_t count;
-static struct { int64_t calls, is_met, synced_keys; } *notes;
+static volatile struct {
+    /* For the test: calls so far, whether the fault was met, how many keys ":w:<n>" were written to
+     * an increment before a sync of it, whether written bytes were lost, and calls that hang now. */
+    int64_t calls, is_met, synced_keys, lost_pages, hanging;
+    /* From the test: every write fails with ENOSPC; writes hang; syncs hang. */
+    int64_t is_full, hangs_writes, hangs_syncs;
+} *notes;
 static long fault_at, fault_errno;
 static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
 
@@ -35,13 +41,25 @@ __attribute__((constructor)) static void begin(void) {
     srandom(fault_at);
 }
 
+static void die(void) {
+    kill(getpid(), SIGKILL);
+    for (;;) pause();
+}
+
+static void hang_while(volatile int64_t *is_on) {
+    if (!*is_on) return;
+    __sync_fetch_and_add(&notes->hanging, 1);
+    while (*is_on) usleep(1000);
+    __sync_fetch_and_sub(&notes->hanging, 1);
+}
+
 static void lose_power(void) {
     struct stat now;
+    notes->lost_pages = 1;
     for (struct file *file = files; file < files + count; file++)
         if (fstat(file->fd, &now) == 0 && now.st_size > file->synced)
             syscall(SYS_ftruncate, file->fd, file->synced + random() % (now.st_size - file->synced + 1));
-    kill(getpid(), SIGKILL);
-    for (;;) pause();
+    die();
 }
 
 static struct file *file_of(int fd, const struct stat *now) {
@@ -64,16 +82,23 @@ static long call(int fd, long number, long a, long b, long c, long d) {
     int is_file = fd > 2 && fstat(fd, &now) == 0 && (S_ISREG(now.st_mode) || S_ISDIR(now.st_mode));
     /* Neither the log nor how threads wake each other is the disk's work. */
     if (fd >= 0 && !is_file) return syscall(number, a, b, c, d);
-    pthread_mutex_lock(&turn);
-    struct file *file = S_ISREG(now.st_mode) ? file_of(fd, &now) : NULL;
     int writes = number == SYS_write || number == SYS_pwrite64;
     int syncs = number == SYS_fsync || number == SYS_fdatasync;
+    if (writes) hang_while(&notes->hangs_writes);
+    if (syncs) hang_while(&notes->hangs_syncs);
+    pthread_mutex_lock(&turn);
+    /* Another thread may have appended meanwhile. */
+    if (is_file) fstat(fd, &now);
+    struct file *file = S_ISREG(now.st_mode) ? file_of(fd, &now) : NULL;
     long result = -1;
-    if (writes && file && file == failing) {
+    if (writes && notes->is_full) {
+        errno = ENOSPC;
+    } else if (writes && file && file == failing) {
         failing = NULL;
         errno = fault_errno;
     } else if (++notes->calls == fault_at) {
         notes->is_met = 1;
+        if (fault_errno < 0) die();
         if (fault_errno == 0 && writes) syscall(number, a, b, random() % (c + 1), d);
         if (fault_errno == 0) lose_power();
         /* A write may get some of its bytes out: it tells how many, and the next one fails. */
@@ -83,6 +108,7 @@ static long call(int fd, long number, long a, long b, long c, long d) {
         }
         /* A sync that fails loses the dirty pages. */
         if (syncs && file && now.st_size > file->synced) {
+            notes->lost_pages = 1;
             syscall(SYS_ftruncate, fd, file->synced);
             syscall(SYS_ftruncate, fd, now.st_size);
         }

@@ -1,0 +1,86 @@
+//! Free space and disk faults, for `HOLDFAST STATE`, INFO, /metrics and /readyz.
+//!
+//! `statvfs` can block for as long as a network volume is unreachable, so a thread of its own
+//! measures the space. The core and the nodes.conf writer each publish the faults that they know.
+//! Not known here: what causes a fault, and what ends it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use holdfast_wire::state::VolumeState;
+
+use crate::config::Name;
+use crate::shared::Shared;
+
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
+
+/// A disk operation that failed and has not succeeded since.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DiskFault {
+    /// What failed, with the error of the operating system.
+    pub message: String,
+    /// Write commands get MISCONF because of it.
+    pub refuses_writes: bool,
+}
+
+/// The latest values. Any thread may read them.
+#[derive(Debug, Default)]
+pub struct DiskStatus {
+    space: ArcSwapOption<VolumeState>,
+    rewrite_bytes: AtomicU64,
+    data_fault: ArcSwapOption<DiskFault>,
+    nodes_conf_fault: ArcSwapOption<DiskFault>,
+}
+
+impl DiskStatus {
+    /// None until the first measurement, and while the data directory cannot be measured.
+    pub fn volume(&self) -> Option<VolumeState> {
+        let rewrite_bytes = self.rewrite_bytes.load(Relaxed);
+        self.space.load().as_deref().map(|space| VolumeState { rewrite_bytes, ..*space })
+    }
+
+    /// A fault of the data files comes first: only that kind refuses writes.
+    pub fn fault(&self) -> Option<DiskFault> {
+        let fault = self.data_fault.load_full().or_else(|| self.nodes_conf_fault.load_full());
+        fault.as_deref().cloned()
+    }
+
+    /// Called by the core.
+    pub(crate) fn set_data(&self, fault: Option<DiskFault>, rewrite_bytes: u64) {
+        self.rewrite_bytes.store(rewrite_bytes, Relaxed);
+        if self.data_fault.load().as_deref() != fault.as_ref() {
+            self.data_fault.store(fault.map(Arc::new));
+        }
+    }
+
+    /// Called with the result of each write of nodes.conf.
+    pub(crate) fn set_nodes_conf(&self, error: Option<String>) {
+        let fault = error.map(|message| Arc::new(DiskFault { message, refuses_writes: false }));
+        self.nodes_conf_fault.store(fault);
+    }
+}
+
+/// Starts the thread that measures the file system of `dir`.
+pub fn start(shared: &Arc<Shared>) -> std::io::Result<()> {
+    let shared = Arc::clone(shared);
+    let run = move || {
+        loop {
+            let space = measure(shared.config.load_full().text(Name::Dir));
+            shared.stats.disk.space.store(space.map(Arc::new));
+            std::thread::sleep(MEASURE_EVERY);
+        }
+    };
+    std::thread::Builder::new().name("volume".into()).spawn(run).map(drop)
+}
+
+fn measure(dir: &str) -> Option<VolumeState> {
+    // Some FUSE file systems report zeros, which does not mean that they are full.
+    let found = rustix::fs::statvfs(dir).ok().filter(|found| found.f_blocks > 0)?;
+    Some(VolumeState {
+        capacity_bytes: found.f_blocks.saturating_mul(found.f_frsize),
+        available_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+        rewrite_bytes: 0,
+    })
+}
