@@ -17,8 +17,6 @@
 //! as it looks at an instant, without such fields. (Valkey 9 does the same, and so HLEN counts
 //! them.)
 //!
-//! Invariant: `text_bytes` is the sum of the lengths of all fields and values of a table.
-//!
 //! Not known here: what time it is, and how replicas learn that a field has gone.
 
 use std::sync::Arc;
@@ -26,7 +24,7 @@ use std::sync::Arc;
 use holdfast_wire::resp::reply::SHARED_BYTES_MIN;
 
 use crate::{
-    entry::allocated,
+    heap,
     limits::{HashSeed, Limits},
     packed::Packed,
     string::Text,
@@ -38,9 +36,6 @@ use crate::{
 mod view;
 
 pub use view::HashView;
-
-/// What a field costs beyond its bytes in a table.
-const FIELD_BYTES: usize = 56;
 
 /// What a deadline costs.
 const DEADLINE_BYTES: usize = 8;
@@ -108,6 +103,18 @@ impl Item for Field {
         self.hash
     }
 
+    fn heap_bytes(&self) -> usize {
+        let value = match &self.stored {
+            Stored::Plain(bytes) => heap::block(bytes.len()),
+            Stored::Large(large) => {
+                heap::block(size_of_val(&**large))
+                    + heap::shared(size_of::<Vec<u8>>())
+                    + heap::block(large.1.capacity())
+            }
+        };
+        heap::block(self.name.len()) + value
+    }
+
     fn deadline_ms(&self) -> i64 {
         match &self.stored {
             _ if !self.timed => NEVER,
@@ -128,7 +135,6 @@ pub type Timed<'a> = (Text<'a>, Text<'a>, Option<i64>);
 struct Large {
     fields: Table<Field>,
     seed: HashSeed,
-    text_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -217,20 +223,13 @@ impl Hash {
         }
     }
 
-    /// An estimate of its memory.
+    /// Its memory.
     pub fn heap_bytes(&self) -> usize {
         let fields = match &self.form {
             Form::Small(packed) => packed.heap_bytes(),
-            Form::Large(large) => {
-                let fields = &large.fields;
-                size_of::<Large>()
-                    + fields.len() * FIELD_BYTES
-                    + fields.bucket_count() * 24
-                    + fields.timed() * DEADLINE_BYTES
-                    + large.text_bytes
-            }
+            Form::Large(large) => heap::boxed::<Large>() + large.fields.heap_bytes(),
         };
-        fields + allocated(size_of::<Self>())
+        fields + heap::boxed::<Self>()
     }
 
     /// The hash as it looks at an instant.
@@ -289,11 +288,14 @@ impl Hash {
         }
         self.make_large(limits);
         let Form::Large(large) = &mut self.form else { return false };
-        let Large { fields, seed, .. } = &mut **large;
+        let Large { fields, seed } = &mut **large;
         let hash = seed.hash(name);
         let Some(field) = fields.find_mut(hash, |field| *field.name == *name) else { return false };
         let (had_ms, has_ms) = (field.deadline_ms(), expiry_ms.unwrap_or(NEVER));
+        let before = field.heap_bytes();
         field.set_deadline(has_ms);
+        let after = field.heap_bytes();
+        fields.resized_item(before, after);
         fields.moved_deadline(hash, had_ms, has_ms);
         true
     }
@@ -340,20 +342,20 @@ impl Hash {
                 found.is_none()
             }
             Form::Large(large) => {
-                let Large { fields, seed, text_bytes } = &mut **large;
-                *text_bytes += value.len();
+                let Large { fields, seed } = &mut **large;
                 let hash = seed.hash(name);
                 match fields.find_mut(hash, |field| *field.name == *name) {
                     Some(field) => {
-                        *text_bytes -= field.value().len();
+                        let before = field.heap_bytes();
                         let had_ms = field.deadline_ms();
                         let has_ms = if keep { had_ms } else { NEVER };
                         field.store(value, has_ms);
+                        let after = field.heap_bytes();
+                        fields.resized_item(before, after);
                         fields.moved_deadline(hash, had_ms, has_ms);
                         false
                     }
                     None => {
-                        *text_bytes += name.len();
                         fields.insert(Field::new(hash, name, value));
                         true
                     }
@@ -369,12 +371,11 @@ impl Hash {
     fn make_large(&mut self, limits: &Limits) {
         let Form::Small(packed) = &self.form else { return };
         let seed = limits.seed;
-        let (mut fields, mut text_bytes) = (Table::default(), 0);
+        let mut fields = Table::default();
         for (name, value, _) in pairs(packed).map(shown) {
-            text_bytes += name.len() + value.len();
             fields.insert(Field::new(seed.hash(&name), &name, &value));
         }
-        self.form = Form::Large(Box::new(Large { fields, seed, text_bytes }));
+        self.form = Form::Large(Box::new(Large { fields, seed }));
     }
 
     /// Removes a field; false when there was none.
@@ -385,11 +386,8 @@ impl Hash {
                 place.inspect(|place| packed.remove(*place, 2)).is_some()
             }
             Form::Large(large) => {
-                let Large { fields, seed, text_bytes } = &mut **large;
-                let removed = fields.remove(seed.hash(name), |field| *field.name == *name);
-                let bytes = |field: &Field| field.name.len() + field.value().len();
-                *text_bytes -= removed.as_ref().map_or(0, bytes);
-                removed.is_some()
+                let Large { fields, seed } = &mut **large;
+                fields.remove(seed.hash(name), |field| *field.name == *name).is_some()
             }
         }
     }

@@ -90,7 +90,7 @@ impl IntSet {
 
     /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.bytes.capacity()
+        crate::heap::block(self.bytes.capacity())
     }
 
     /// The numbers, in ascending order.
@@ -147,7 +147,7 @@ impl IntSet {
         let width = self.width();
         let start = HEADER_BYTES + place * width;
         self.bytes.drain(start..start + width);
-        self.bytes.shrink_to_fit();
+        crate::heap::shrink(&mut self.bytes);
         self.write_count();
         true
     }

@@ -10,6 +10,7 @@ pub mod float;
 pub mod geo;
 pub mod glob;
 pub mod hash;
+pub mod heap;
 pub mod hyperloglog;
 pub mod intset;
 pub mod limits;

@@ -72,7 +72,7 @@ impl List {
 
     /// An estimate of its memory.
     pub fn heap_bytes(&self) -> usize {
-        self.nodes_bytes + self.nodes.heap_bytes() + size_of::<Self>()
+        self.nodes_bytes + self.nodes.heap_bytes() + crate::heap::boxed::<Self>()
     }
 
     /// Adds an element at an end.

@@ -8,12 +8,10 @@
 //! listpacks here; with `set-max-listpack-entries 0` there are none. The table's segments are
 //! shared between a set and its clones, so a snapshot of a large set copies none of it.
 //!
-//! Invariant: `text_bytes` is the sum of the lengths of a table's members, 0 in the other forms.
-//!
 //! Not known here: operations between sets.
 
 use crate::{
-    entry::allocated,
+    heap,
     intset::IntSet,
     limits::{HashSeed, Limits},
     number::{IntText, parse_i64},
@@ -23,9 +21,6 @@ use crate::{
     value::Encoding,
     word::Written,
 };
-
-/// What a member of a table costs beyond its bytes.
-const MEMBER_BYTES: usize = 40;
 
 /// However it is configured, an intset never gets longer.
 const INTSET_ENTRIES_MAX: usize = 1 << 30;
@@ -40,6 +35,10 @@ impl Item for Member {
     fn hash(&self) -> u32 {
         self.hash
     }
+
+    fn heap_bytes(&self) -> usize {
+        heap::block(self.name.len())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -53,12 +52,11 @@ enum Form {
 #[derive(Clone, Debug)]
 pub struct Set {
     form: Form,
-    text_bytes: usize,
 }
 
 impl Default for Set {
     fn default() -> Self {
-        Self { form: Form::Numbers(IntSet::default()), text_bytes: 0 }
+        Self { form: Form::Numbers(IntSet::default()) }
     }
 }
 
@@ -107,16 +105,14 @@ impl Set {
         }
     }
 
-    /// An estimate of its memory.
+    /// Its memory.
     pub fn heap_bytes(&self) -> usize {
         let members = match &self.form {
             Form::Numbers(numbers) => numbers.heap_bytes(),
             Form::Small(packed) => packed.heap_bytes(),
-            Form::Large { members, .. } => {
-                members.len() * MEMBER_BYTES + members.bucket_count() * 24 + self.text_bytes
-            }
+            Form::Large { members, .. } => members.heap_bytes(),
         };
-        members + allocated(size_of::<Self>())
+        members + heap::boxed::<Self>()
     }
 
     /// Whether it has a member.
@@ -164,7 +160,6 @@ impl Set {
                     return false;
                 }
                 members.insert(Member { hash, name: member.into() });
-                self.text_bytes += member.len();
                 true
             }
         }
@@ -188,13 +183,10 @@ impl Set {
     fn make_large(&mut self, limits: &Limits) {
         let seed = limits.seed;
         let mut members = Table::default();
-        let mut text_bytes = 0;
         for name in self.iter() {
-            text_bytes += name.len();
             members.insert(Member { hash: seed.hash(&name), name: (*name).into() });
         }
         self.form = Form::Large { members, seed };
-        self.text_bytes = text_bytes;
     }
 
     /// Removes a member; false when there was none.
@@ -209,9 +201,7 @@ impl Set {
                 None => false,
             },
             Form::Large { members, seed } => {
-                let removed = members.remove(seed.hash(member), |kept| *kept.name == *member);
-                self.text_bytes -= removed.as_ref().map_or(0, |member| member.name.len());
-                removed.is_some()
+                members.remove(seed.hash(member), |kept| *kept.name == *member).is_some()
             }
         }
     }

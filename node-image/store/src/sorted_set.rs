@@ -10,8 +10,7 @@
 //!
 //! Scores are never NaN. In a small one -0 becomes 0, as in Redis.
 //!
-//! Invariants: table and tree have the same members with the same scores; `text_bytes` is the sum
-//! of the lengths of the large form's names.
+//! Invariant: table and tree have the same members with the same scores.
 //!
 //! Not known here: operations between sorted sets, and the words of ranges.
 
@@ -20,7 +19,7 @@ use std::{convert::Infallible, sync::Arc};
 use holdfast_wire::resp::format_double;
 
 use crate::{
-    entry::allocated,
+    heap,
     limits::{HashSeed, Limits},
     listpack::Builder,
     number::IntText,
@@ -34,10 +33,6 @@ mod tree;
 
 use block::Block;
 use tree::{Entry, Tree, order};
-
-/// What a member of the large form costs beyond its bytes: an item of the table and its share of a
-/// bucket, an entry of a leaf that is three quarters full, the head of the shared name.
-const MEMBER_BYTES: usize = 32 + 14 + 32 + 16;
 
 /// Beyond this a whole number is kept as text, as Redis does.
 const INTEGER_MAX: f64 = (i64::MAX / 2) as f64;
@@ -53,6 +48,11 @@ impl Item for Member {
     fn hash(&self) -> u32 {
         self.hash
     }
+
+    /// The tree shares the name; it is counted here.
+    fn heap_bytes(&self) -> usize {
+        heap::shared(self.name.len())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -60,7 +60,6 @@ struct Large {
     members: Table<Member>,
     tree: Tree,
     seed: HashSeed,
-    text_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -99,7 +98,6 @@ impl Large {
     fn insert(&mut self, member: &[u8], score: f64) {
         let name: Arc<[u8]> = member.into();
         let hash = self.seed.hash(member);
-        self.text_bytes += member.len();
         self.members.insert(Member { hash, score, name: Arc::clone(&name) });
         self.tree.insert(Entry { score, name });
     }
@@ -124,7 +122,6 @@ impl Large {
         let hash = self.seed.hash(member);
         let removed = self.members.remove(hash, |kept| *kept.name == *member)?;
         self.tree.remove(removed.score, member);
-        self.text_bytes -= member.len();
         Some(removed.score)
     }
 }
@@ -180,15 +177,15 @@ impl SortedSet {
         }
     }
 
-    /// An estimate of its memory.
+    /// Its memory.
     pub fn heap_bytes(&self) -> usize {
         let members = match &self.form {
             Form::Small(block) => block.heap_bytes(),
             Form::Large(large) => {
-                size_of::<Large>() + large.tree.len() * MEMBER_BYTES + large.text_bytes
+                heap::boxed::<Large>() + large.members.heap_bytes() + large.tree.heap_bytes()
             }
         };
-        members + allocated(size_of::<Self>())
+        members + heap::boxed::<Self>()
     }
 
     /// The score of a member.
@@ -248,12 +245,8 @@ impl SortedSet {
 
     fn make_large(&mut self, limits: &Limits) {
         let Form::Small(block) = &self.form else { return };
-        let mut large = Box::new(Large {
-            members: Table::default(),
-            tree: Tree::default(),
-            seed: limits.seed,
-            text_bytes: 0,
-        });
+        let mut large =
+            Box::new(Large { members: Table::default(), tree: Tree::default(), seed: limits.seed });
         for (name, score) in block.iter() {
             large.insert(&name, score);
         }

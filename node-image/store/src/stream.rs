@@ -19,7 +19,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::limits::Limits;
+use crate::{
+    heap::{self, Tally},
+    limits::Limits,
+};
 
 mod group;
 mod id;
@@ -34,9 +37,6 @@ pub use node::{Entry, Node};
 
 /// No node and no entry is larger; the file format has 32 bits for it.
 pub const ENTRY_BYTES_MAX: usize = 1 << 30;
-
-/// What a tree of nodes costs for each of them.
-const LINK_BYTES: usize = 40;
 
 /// A stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,9 +53,10 @@ impl Stream {
         Self::default()
     }
 
-    /// An estimate of its memory.
+    /// Its memory.
     pub fn heap_bytes(&self) -> usize {
-        size_of::<Self>() + self.log.bytes + self.groups.bytes()
+        let links = heap::tree::<StreamId, Arc<Node>>(self.log.nodes.len());
+        heap::boxed::<Self>() + links + self.log.bytes.0 + self.groups.bytes()
     }
 
     /// How many pieces must be freed when it goes.
@@ -69,7 +70,7 @@ impl Stream {
         while freed < pieces
             && let Some((_, node)) = self.log.nodes.pop_last()
         {
-            self.log.bytes = self.log.bytes.saturating_sub(node.bytes() + LINK_BYTES);
+            self.log.bytes.0 -= node.bytes();
             self.log.len = self.log.len.saturating_sub(node.live);
             freed += 1;
         }
@@ -101,7 +102,7 @@ pub struct Log {
     pub max_deleted_id: StreamId,
     /// How many entries were ever added.
     pub entries_added: u64,
-    bytes: usize,
+    bytes: Tally,
 }
 
 impl Log {
@@ -151,13 +152,12 @@ impl Log {
                 let node = Arc::make_mut(last.get_mut());
                 let before = node.bytes();
                 node.push(base, id, fields);
-                self.bytes += node.bytes() - before;
+                self.bytes.resize(before, node.bytes());
             }
             None => {
                 let mut node = Node::new(fields);
                 node.push(id, id, fields);
-                self.bytes += node.bytes() + LINK_BYTES;
-                self.nodes.insert(id, Arc::new(node));
+                self.add_node(id, node);
             }
         }
         self.last_id = id;
@@ -221,10 +221,25 @@ impl Log {
         self.first_id = first.unwrap_or(StreamId::MIN);
     }
 
+    /// Adds a node behind the last one, which is closed unless a snapshot shares it.
+    fn add_node(&mut self, base: StreamId, node: Node) {
+        if let Some(last) = self.nodes.values_mut().next_back().and_then(Arc::get_mut) {
+            let before = last.bytes();
+            last.close();
+            self.bytes.resize(before, last.bytes());
+        }
+        self.bytes.0 += node.bytes();
+        self.nodes.insert(base, Arc::new(node));
+    }
+
     fn drop_node(&mut self, base: StreamId) {
         if let Some(node) = self.nodes.remove(&base) {
             self.len -= node.live;
-            self.bytes -= node.bytes() + LINK_BYTES;
+            self.bytes.0 -= node.bytes();
+        }
+        if self.nodes.is_empty() {
+            // An emptied map keeps its root.
+            self.nodes = BTreeMap::new();
         }
     }
 
@@ -288,8 +303,7 @@ impl Log {
         if node.live > 0 {
             // A node with nothing but deleted entries is of no use to anybody.
             self.len += node.live;
-            self.bytes += node.bytes() + LINK_BYTES;
-            self.nodes.insert(base, Arc::new(node));
+            self.add_node(base, node);
             if self.first_id == StreamId::MIN {
                 self.find_first();
             }

@@ -184,7 +184,7 @@ impl StringValue {
         match self {
             Self::Int(_) => 0,
             Self::Embstr(bytes) => bytes.len(),
-            Self::Raw(bytes) => SHARED_BYTES + allocated(bytes.capacity()),
+            Self::Raw(bytes) => allocated(SHARED_BYTES) + allocated(bytes.capacity()),
         }
     }
 }

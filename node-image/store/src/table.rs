@@ -17,7 +17,8 @@
 //! An item may have a deadline. Then each segment keeps a lower bound of those in it, so that what
 //! is due is found without a look at everything, and `timed` counts the items that have one.
 //!
-//! Invariants: every item is in the bucket that its hash names; `len` counts the items.
+//! Invariants: every item is in the bucket that its hash names; `len` counts the items; `bytes`
+//! is the sum over the segments, their buckets and what the items point to.
 //!
 //! This table is for what large values hold; keys have one of their own, `table/keys.rs`, that
 //! grows in the same way.
@@ -27,6 +28,8 @@
 pub(crate) mod keys;
 
 use std::sync::Arc;
+
+use crate::heap::{self, Tally};
 
 /// The deadline of what never expires.
 pub(crate) const NEVER: i64 = i64::MAX;
@@ -42,17 +45,41 @@ pub(crate) trait Item: Clone {
     /// The hash of its key; must not change while the item is in a table.
     fn hash(&self) -> u32;
 
+    /// What it points to on the heap.
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+
     /// When its time is over; [`NEVER`] for most.
     fn deadline_ms(&self) -> i64 {
         NEVER
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Segment<T> {
     buckets: Vec<Vec<T>>,
     /// Never later than the earliest deadline in it.
     earliest_ms: i64,
+}
+
+impl<T: Clone> Clone for Segment<T> {
+    fn clone(&self) -> Self {
+        let mut buckets = Vec::with_capacity(self.buckets.capacity());
+        buckets.extend(self.buckets.iter().map(heap::copy));
+        Self { buckets, earliest_ms: self.earliest_ms }
+    }
+}
+
+impl<T> Segment<T> {
+    /// Its memory without that of its buckets.
+    fn own_bytes(&self) -> usize {
+        heap::shared(size_of::<Self>()) + heap::array::<Vec<T>>(self.buckets.capacity())
+    }
+}
+
+fn bucket_bytes<T>(bucket: &Vec<T>) -> usize {
+    heap::array::<T>(bucket.capacity())
 }
 
 /// The table. See the head of this file.
@@ -63,11 +90,12 @@ pub(crate) struct Table<T> {
     buckets: u32,
     timed: u32,
     len: usize,
+    bytes: Tally,
 }
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Self { segments: Vec::new(), buckets: 0, timed: 0, len: 0 }
+        Self { segments: Vec::new(), buckets: 0, timed: 0, len: 0, bytes: Tally(0) }
     }
 }
 
@@ -101,6 +129,16 @@ impl<T: Item> Table<T> {
         self.buckets as usize
     }
 
+    /// Its memory, with what the items point to.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.bytes.0 + heap::array::<Arc<Segment<T>>>(self.segments.capacity())
+    }
+
+    /// Notes that an item that was changed in place points to more or fewer bytes now.
+    pub(crate) fn resized_item(&mut self, before: usize, after: usize) {
+        self.bytes.resize(before, after);
+    }
+
     /// How many items have a deadline.
     pub(crate) fn timed(&self) -> usize {
         self.timed as usize
@@ -120,6 +158,18 @@ impl<T: Item> Table<T> {
 
     fn segment_mut(&mut self, bucket: usize) -> &mut Segment<T> {
         Arc::make_mut(&mut self.segments[bucket / SEGMENT])
+    }
+
+    /// Changes a bucket, and counts what that does to its capacity.
+    fn change_bucket<R>(&mut self, index: usize, change: impl FnOnce(&mut Vec<T>) -> R) -> R {
+        let bucket = &mut self.segment_mut(index).buckets[index % SEGMENT];
+        let before = bucket.capacity();
+        let result = change(bucket);
+        let after = bucket.capacity();
+        if before != after {
+            self.bytes.resize(heap::array::<T>(before), heap::array::<T>(after));
+        }
+        result
     }
 
     /// The item of that hash for which `same` holds.
@@ -149,10 +199,9 @@ impl<T: Item> Table<T> {
         }
         let index = bucket_of(item.hash(), self.bucket_count());
         let deadline_ms = item.deadline_ms();
-        let segment = self.segment_mut(index);
-        segment.earliest_ms = segment.earliest_ms.min(deadline_ms);
-        segment.buckets[index % SEGMENT].push(item);
-        self.timed += u32::from(deadline_ms != NEVER);
+        self.bytes.0 += item.heap_bytes();
+        self.change_bucket(index, |bucket| bucket.push(item));
+        self.moved_deadline_in(index, NEVER, deadline_ms);
         self.len += 1;
         if self.len > self.bucket_count() * SPLIT_LOAD && self.buckets < u32::MAX / 2 {
             self.split();
@@ -166,11 +215,14 @@ impl<T: Item> Table<T> {
         }
         let index = bucket_of(hash, self.bucket_count());
         let place = self.bucket(index).iter().position(|item| item.hash() == hash && same(item))?;
-        let bucket = &mut self.segment_mut(index).buckets[index % SEGMENT];
-        let item = bucket.swap_remove(place);
-        if bucket.is_empty() {
-            *bucket = Vec::new();
-        }
+        let item = self.change_bucket(index, |bucket| {
+            let item = bucket.swap_remove(place);
+            if bucket.len() <= bucket.capacity() / 8 {
+                heap::shrink(bucket);
+            }
+            item
+        });
+        self.bytes.0 -= item.heap_bytes();
         self.len -= 1;
         self.timed -= u32::from(item.deadline_ms() != NEVER);
         if self.len == 0 {
@@ -182,23 +234,34 @@ impl<T: Item> Table<T> {
     }
 
     fn add_bucket(&mut self, items: Vec<T>, earliest_ms: i64) {
+        self.bytes.0 += bucket_bytes(&items);
         if self.bucket_count().is_multiple_of(SEGMENT) {
-            self.segments.push(Arc::new(Segment { buckets: vec![items], earliest_ms }));
+            let segment = Segment { buckets: vec![items], earliest_ms };
+            self.bytes.0 += segment.own_bytes();
+            self.segments.push(Arc::new(segment));
         } else {
             let next = self.bucket_count();
             let segment = self.segment_mut(next);
+            let before = segment.own_bytes();
             segment.earliest_ms = segment.earliest_ms.min(earliest_ms);
             segment.buckets.push(items);
+            let after = segment.own_bytes();
+            self.bytes.resize(before, after);
         }
         self.buckets += 1;
     }
 
     /// Tells that the item of that hash has another deadline than it had.
     pub(crate) fn moved_deadline(&mut self, hash: u32, from_ms: i64, to_ms: i64) {
-        if self.buckets == 0 || from_ms == to_ms {
+        if self.buckets > 0 {
+            self.moved_deadline_in(bucket_of(hash, self.bucket_count()), from_ms, to_ms);
+        }
+    }
+
+    fn moved_deadline_in(&mut self, index: usize, from_ms: i64, to_ms: i64) {
+        if from_ms == to_ms {
             return;
         }
-        let index = bucket_of(hash, self.bucket_count());
         let segment = self.segment_mut(index);
         segment.earliest_ms = segment.earliest_ms.min(to_ms);
         let (had, has) = (u32::from(from_ms != NEVER), u32::from(to_ms != NEVER));
@@ -237,13 +300,14 @@ impl<T: Item> Table<T> {
         let low = 1_usize << self.buckets.ilog2();
         let target = self.bucket_count();
         let source = target - low;
-        let segment = self.segment_mut(source);
-        let earliest_ms = segment.earliest_ms;
-        let bucket = &mut segment.buckets[source % SEGMENT];
-        let (moved, kept) = std::mem::take(bucket)
-            .into_iter()
-            .partition(|item| item.hash() as usize & (2 * low - 1) == target);
-        *bucket = kept;
+        let earliest_ms = self.segments[source / SEGMENT].earliest_ms;
+        let moved = self.change_bucket(source, |bucket| {
+            let (moved, kept) = std::mem::take(bucket)
+                .into_iter()
+                .partition(|item| item.hash() as usize & (2 * low - 1) == target);
+            *bucket = kept;
+            moved
+        });
         self.add_bucket(moved, earliest_ms);
     }
 
@@ -255,12 +319,13 @@ impl<T: Item> Table<T> {
         let earliest_ms = segment.earliest_ms;
         let Some(items) = segment.buckets.pop() else { return };
         if segment.buckets.is_empty() {
-            self.segments.pop();
+            self.bytes.0 -= self.segments.pop().map_or(0, |segment| segment.own_bytes());
         }
+        self.bytes.0 -= bucket_bytes(&items);
         self.buckets -= 1;
         let segment = self.segment_mut(target);
         segment.earliest_ms = segment.earliest_ms.min(earliest_ms);
-        segment.buckets[target % SEGMENT].extend(items);
+        self.change_bucket(target, |bucket| bucket.extend(items));
     }
 
     /// Every item, in no order.
@@ -315,6 +380,18 @@ impl<T: Item> Table<T> {
         self.timed = 0;
         self.len = 0;
         Some(segment.buckets.iter().map(Vec::len).sum())
+    }
+}
+
+#[cfg(test)]
+impl<T: Item> Table<T> {
+    /// Asserts that the running count is what a walk over everything finds.
+    pub(crate) fn check_bytes(&self) {
+        let of_segment = |segment: &Arc<Segment<T>>| {
+            segment.own_bytes() + segment.buckets.iter().map(bucket_bytes).sum::<usize>()
+        };
+        let items: usize = self.iter().map(Item::heap_bytes).sum();
+        assert_eq!(self.bytes.0, self.segments.iter().map(of_segment).sum::<usize>() + items);
     }
 }
 

@@ -91,9 +91,8 @@ proptest! {
                 prop_assert_eq!(hash.remove(&name), model.remove(&name).is_some());
             }
             prop_assert_eq!(hash.get(&name).map(|value| value.to_vec()), model.get(&name).cloned());
-            let text: usize = model.iter().map(|(name, value)| name.len() + value.len()).sum();
             if let Form::Large(large) = &hash.form {
-                prop_assert_eq!(large.text_bytes, text);
+                large.fields.check_bytes();
             }
         }
         prop_assert_eq!(hash.len(), model.len());

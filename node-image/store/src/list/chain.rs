@@ -15,9 +15,10 @@ use holdfast_wire::resp::shared::Shared;
 
 use super::End;
 use super::node::Node;
+use crate::heap;
 
 /// What a node costs beyond its block, when it is not in the list itself.
-const NODE_BYTES: usize = 64;
+const NODE_BYTES: usize = heap::shared(size_of::<Node>());
 
 /// Only a node with at most so many bytes is kept in place.
 const COPIED_BYTES_MAX: usize = 16 << 10;
@@ -47,7 +48,9 @@ impl Chain {
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Self::Short(_) => 0,
-            Self::Long(nodes) => nodes.len() * NODE_BYTES,
+            Self::Long(nodes) => {
+                nodes.len() * NODE_BYTES + heap::array::<Arc<Node>>(nodes.capacity())
+            }
         }
     }
 

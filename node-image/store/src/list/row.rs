@@ -195,7 +195,7 @@ impl Row {
                 count += 1;
             }
         }
-        kept.shrink_to_fit();
+        crate::heap::shrink(&mut kept);
         *self = Self::of(kept, count);
     }
 

@@ -14,8 +14,7 @@ fn check(set: &SortedSet) {
     if let Form::Large(large) = &set.form {
         large.tree.check();
         assert_eq!(large.members.len(), large.tree.len());
-        let bytes: usize = large.members.iter().map(|member| member.name.len()).sum();
-        assert_eq!(large.text_bytes, bytes);
+        large.members.check_bytes();
     }
 }
 

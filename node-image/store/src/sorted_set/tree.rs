@@ -13,11 +13,13 @@
 //!
 //! Invariants: a child's separator is not above the child's entries, and above all entries of the
 //! children to its left; the first child's separator is never looked at; `len` counts entries.
-//! No leaf but the root's is empty.
+//! No leaf but the root's is empty. `bytes` is the sum over all nodes.
 //!
 //! Not known here: which score a member has; the member table beside this tree knows it.
 
 use std::{cmp::Ordering, sync::Arc};
+
+use crate::heap::{self, Tally};
 
 /// Entries of a leaf, at most.
 const LEAF_MAX: usize = 64;
@@ -54,10 +56,40 @@ struct Child {
     node: Arc<Node>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 enum Node {
     Leaf(Vec<Entry>),
     Inner(Vec<Child>),
+}
+
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Leaf(entries) => Self::Leaf(heap::copy(entries)),
+            Self::Inner(children) => Self::Inner(heap::copy(children)),
+        }
+    }
+}
+
+/// Changes a node, which is copied first if it is shared, and counts what that does to its size.
+fn change<R>(
+    node: &mut Arc<Node>,
+    bytes: &mut Tally,
+    change: impl FnOnce(&mut Node, &mut Tally) -> R,
+) -> R {
+    let node = Arc::make_mut(node);
+    let before = node.row_bytes();
+    let result = change(node, bytes);
+    if node.row_bytes() != before {
+        bytes.resize(heap::block(before), heap::block(node.row_bytes()));
+    }
+    result
+}
+
+/// Puts a new node on the heap, and counts it.
+fn add(node: Node, bytes: &mut Tally) -> Arc<Node> {
+    bytes.0 += node.own_bytes();
+    Arc::new(node)
 }
 
 /// A node that was split off, with its separator.
@@ -85,6 +117,19 @@ impl Node {
         }
     }
 
+    /// The capacity of its row, in bytes.
+    fn row_bytes(&self) -> usize {
+        match self {
+            Self::Leaf(entries) => entries.capacity() * size_of::<Entry>(),
+            Self::Inner(children) => children.capacity() * size_of::<Child>(),
+        }
+    }
+
+    /// Its memory without that of its children and of the names.
+    fn own_bytes(&self) -> usize {
+        heap::shared(size_of::<Self>()) + heap::block(self.row_bytes())
+    }
+
     /// How full it is: its width, and the greatest one.
     fn width(&self) -> (usize, usize) {
         match self {
@@ -93,7 +138,7 @@ impl Node {
         }
     }
 
-    fn insert(&mut self, entry: Entry) -> Option<Split> {
+    fn insert(&mut self, entry: Entry, bytes: &mut Tally) -> Option<Split> {
         match self {
             Self::Leaf(entries) => {
                 let place =
@@ -103,17 +148,18 @@ impl Node {
                     return None;
                 }
                 let right = entries.split_off(cut(entries.len(), place));
-                entries.shrink_to_fit();
+                heap::shrink(entries);
                 Some((right.first()?.clone(), Self::Leaf(right)))
             }
             Self::Inner(children) => {
                 let at = child_of(children, (entry.score, &entry.name));
                 let child = children.get_mut(at)?;
                 child.len += 1;
-                let (separator, right) = Arc::make_mut(&mut child.node).insert(entry)?;
+                let (separator, right) =
+                    change(&mut child.node, bytes, |node, bytes| node.insert(entry, bytes))?;
                 let len = right.len();
                 child.len -= len;
-                children.insert(at + 1, Child { separator, len, node: Arc::new(right) });
+                children.insert(at + 1, Child { separator, len, node: add(right, bytes) });
                 if children.len() <= INNER_MAX {
                     return None;
                 }
@@ -123,7 +169,7 @@ impl Node {
         }
     }
 
-    fn remove(&mut self, key: (f64, &[u8])) -> bool {
+    fn remove(&mut self, key: (f64, &[u8]), bytes: &mut Tally) -> bool {
         match self {
             Self::Leaf(entries) => {
                 let found = entries.binary_search_by(|kept| order((kept.score, &kept.name), key));
@@ -132,14 +178,14 @@ impl Node {
             Self::Inner(children) => {
                 let at = child_of(children, key);
                 let Some(child) = children.get_mut(at) else { return false };
-                if !Arc::make_mut(&mut child.node).remove(key) {
+                if !change(&mut child.node, bytes, |node, bytes| node.remove(key, bytes)) {
                     return false;
                 }
                 child.len -= 1;
                 if child.len == 0 {
-                    children.remove(at);
+                    bytes.0 -= children.remove(at).node.own_bytes();
                 } else {
-                    join(children, at);
+                    join(children, at, bytes);
                 }
                 true
             }
@@ -192,7 +238,7 @@ impl Node {
 }
 
 /// Joins a sparse child with a neighbour where both fit well into one node.
-fn join(children: &mut Vec<Child>, at: usize) {
+fn join(children: &mut Vec<Child>, at: usize, bytes: &mut Tally) {
     let width = |at: usize| children.get(at).map_or((usize::MAX, 0), |child| child.node.width());
     let (own, most) = width(at);
     if own >= most / SPARSE {
@@ -203,10 +249,11 @@ fn join(children: &mut Vec<Child>, at: usize) {
             continue;
         }
         let right = children.remove(left + 1);
+        bytes.0 -= right.node.own_bytes();
         if let Some(left) = children.get_mut(left) {
             left.len += right.len;
             let node = Arc::unwrap_or_clone(right.node);
-            Arc::make_mut(&mut left.node).append(right.separator, node);
+            change(&mut left.node, bytes, |left, _| left.append(right.separator, node));
         }
         return;
     }
@@ -217,11 +264,13 @@ fn join(children: &mut Vec<Child>, at: usize) {
 pub(super) struct Tree {
     root: Arc<Node>,
     len: usize,
+    bytes: Tally,
 }
 
 impl Default for Tree {
     fn default() -> Self {
-        Self { root: Arc::new(Node::Leaf(Vec::new())), len: 0 }
+        let mut bytes = Tally(0);
+        Self { root: add(Node::Leaf(Vec::new()), &mut bytes), len: 0, bytes }
     }
 }
 
@@ -230,27 +279,38 @@ impl Tree {
         self.len
     }
 
+    /// The memory of its nodes.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.bytes.0
+    }
+
     /// Adds an entry that is not in the tree.
     pub(super) fn insert(&mut self, entry: Entry) {
         self.len += 1;
-        let Some((separator, right)) = Arc::make_mut(&mut self.root).insert(entry) else { return };
+        let split =
+            change(&mut self.root, &mut self.bytes, |root, bytes| root.insert(entry, bytes));
+        let Some((separator, right)) = split else { return };
         let len = right.len();
         let first = self.root.first().unwrap_or(&separator).clone();
         let left = Child { separator: first, len: self.len - len, node: Arc::clone(&self.root) };
-        let right = Child { separator, len, node: Arc::new(right) };
-        self.root = Arc::new(Node::Inner(vec![left, right]));
+        let right = Child { separator, len, node: add(right, &mut self.bytes) };
+        self.root = add(Node::Inner(vec![left, right]), &mut self.bytes);
     }
 
     /// Removes an entry; false when it is not there.
     pub(super) fn remove(&mut self, score: f64, name: &[u8]) -> bool {
-        if !Arc::make_mut(&mut self.root).remove((score, name)) {
+        let key = (score, name);
+        if !change(&mut self.root, &mut self.bytes, |root, bytes| root.remove(key, bytes)) {
             return false;
         }
         self.len -= 1;
         while let Node::Inner(children) = &*self.root {
             match children.as_slice() {
-                [] => self.root = Arc::new(Node::Leaf(Vec::new())),
-                [only] => self.root = Arc::clone(&only.node),
+                [] => *self = Self::default(),
+                [only] => {
+                    self.bytes.0 -= self.root.own_bytes();
+                    self.root = Arc::clone(&only.node);
+                }
                 _ => break,
             }
         }
@@ -365,6 +425,10 @@ impl DoubleEndedIterator for Walk<'_> {
 impl Tree {
     /// Checks what the head of this file promises.
     pub(super) fn check(&self) {
+        fn bytes(node: &Node) -> usize {
+            let Node::Inner(children) = node else { return node.own_bytes() };
+            node.own_bytes() + children.iter().map(|child| bytes(&child.node)).sum::<usize>()
+        }
         fn visit(node: &Node, depth: usize, leaves: &mut Vec<usize>) -> usize {
             match node {
                 Node::Leaf(entries) => {
@@ -389,5 +453,6 @@ impl Tree {
         assert!(leaves.windows(2).all(|pair| pair[0] == pair[1]), "all leaves are equally deep");
         let entries: Vec<&Entry> = self.range(0, self.len).collect();
         assert!(entries.is_sorted_by(|l, r| l.is_below((r.score, &r.name))));
+        assert_eq!(self.bytes.0, bytes(&self.root));
     }
 }

@@ -7,17 +7,15 @@
 //! Every pending entry stands twice: in the group's map, with its consumer, and in that consumer's.
 //! Both change in the same function here, never one alone.
 //!
+//! Groups and consumers are boxed: a node of a map has room for eleven values, and most streams
+//! have one of each.
+//!
 //! Not known here: the entries themselves, which may be gone while they are still pending.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{id::StreamId, id_map::IdMap};
-
-/// What a pending entry costs in both maps.
-const PENDING_BYTES: usize = 72;
-
-/// What a group or a consumer costs beyond its name.
-const NAMED_BYTES: usize = 120;
+use crate::heap::{self, Tally};
 
 /// An entry that was given to a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +39,10 @@ pub struct Consumer {
 }
 
 impl Consumer {
+    fn bytes(&self, name: &[u8]) -> usize {
+        heap::shared(name.len()) + heap::boxed::<Self>() + self.pending.heap_bytes()
+    }
+
     /// How many entries it has not acknowledged.
     pub fn pending(&self) -> usize {
         self.pending.len()
@@ -60,8 +62,8 @@ pub struct Group {
     /// How many entries of the stream were read up to there; `None` where that is not known.
     pub entries_read: Option<u64>,
     pending: IdMap<Pending>,
-    consumers: BTreeMap<Arc<[u8]>, Consumer>,
-    names_bytes: usize,
+    consumers: BTreeMap<Arc<[u8]>, Box<Consumer>>,
+    consumers_bytes: Tally,
 }
 
 impl Group {
@@ -70,8 +72,38 @@ impl Group {
         Self { last_id, entries_read, ..Self::default() }
     }
 
-    fn bytes(&self) -> usize {
-        NAMED_BYTES + self.names_bytes + self.pending.len() * PENDING_BYTES
+    fn bytes(&self, name: &[u8]) -> usize {
+        heap::block(name.len())
+            + heap::boxed::<Self>()
+            + self.pending.heap_bytes()
+            + heap::tree::<Arc<[u8]>, Box<Consumer>>(self.consumers.len())
+            + self.consumers_bytes.0
+    }
+
+    /// Changes what a consumer has pending, and counts its memory again.
+    fn change_pending_of(&mut self, name: &[u8], change: impl FnOnce(&mut IdMap<()>)) {
+        if let Some(consumer) = self.consumers.get_mut(name) {
+            let before = consumer.pending.heap_bytes();
+            change(&mut consumer.pending);
+            self.consumers_bytes.resize(before, consumer.pending.heap_bytes());
+        }
+    }
+
+    /// Frees pending entries of the group and of its last consumer, and that consumer once it has
+    /// none: how many pieces went, 0 when nothing is left.
+    fn crumble(&mut self, pieces: usize) -> usize {
+        let mut freed = self.pending.crumble(pieces);
+        if let Some((name, mut consumer)) = self.consumers.pop_last() {
+            self.consumers_bytes.0 -= consumer.bytes(&name);
+            freed += consumer.pending.crumble(pieces);
+            if consumer.pending.is_empty() {
+                freed += 1;
+            } else {
+                self.consumers_bytes.0 += consumer.bytes(&name);
+                self.consumers.insert(name, consumer);
+            }
+        }
+        freed
     }
 
     /// The entries that nobody has acknowledged yet.
@@ -81,12 +113,12 @@ impl Group {
 
     /// Its consumers by name.
     pub fn consumers(&self) -> impl ExactSizeIterator<Item = (&[u8], &Consumer)> {
-        self.consumers.iter().map(|(name, consumer)| (&**name, consumer))
+        self.consumers.iter().map(|(name, consumer)| (&**name, &**consumer))
     }
 
     /// The consumer of that name.
     pub fn consumer(&self, name: &[u8]) -> Option<&Consumer> {
-        self.consumers.get(name)
+        self.consumers.get(name).map(Box::as_ref)
     }
 
     /// Notes that a consumer was heard of; true when it is a new one.
@@ -103,9 +135,9 @@ impl Group {
         if self.consumers.contains_key(name) {
             return false;
         }
-        self.names_bytes += NAMED_BYTES + name.len();
         let consumer = Consumer { seen_ms: now_ms, ..Consumer::default() };
-        self.consumers.insert(name.into(), consumer);
+        self.consumers_bytes.0 += consumer.bytes(name);
+        self.consumers.insert(name.into(), Box::new(consumer));
         true
     }
 
@@ -119,7 +151,7 @@ impl Group {
     /// Removes a consumer with everything that it has not acknowledged: how much that was.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.consumers.remove(name)?;
-        self.names_bytes -= NAMED_BYTES + name.len();
+        self.consumers_bytes.0 -= consumer.bytes(name);
         for (id, ()) in consumer.pending.iter() {
             self.pending.remove(id);
         }
@@ -135,12 +167,10 @@ impl Group {
         if before.as_ref() == Some(&consumer) {
             return;
         }
-        if let Some(owner) = before.and_then(|name| self.consumers.get_mut(&name)) {
-            owner.pending.remove(id);
+        if let Some(before) = before {
+            self.change_pending_of(&before, |ids| _ = ids.remove(id));
         }
-        if let Some(owner) = self.consumers.get_mut(&consumer) {
-            owner.pending.insert(id, ());
-        }
+        self.change_pending_of(&consumer, |ids| _ = ids.insert(id, ()));
     }
 
     /// Notes that its consumer was given an entry once more.
@@ -154,9 +184,7 @@ impl Group {
     /// An entry is no longer pending; false when it was not.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(id) else { return false };
-        if let Some(owner) = self.consumers.get_mut(&pending.consumer) {
-            owner.pending.remove(id);
-        }
+        self.change_pending_of(&pending.consumer, |ids| _ = ids.remove(id));
         true
     }
 }
@@ -164,8 +192,8 @@ impl Group {
 /// The groups of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Groups {
-    groups: BTreeMap<Box<[u8]>, Group>,
-    bytes: usize,
+    groups: BTreeMap<Box<[u8]>, Box<Group>>,
+    bytes: Tally,
 }
 
 impl Groups {
@@ -180,7 +208,7 @@ impl Groups {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes.0 + heap::tree::<Box<[u8]>, Box<Group>>(self.groups.len())
     }
 
     /// Entries that wait for an acknowledgement, in all groups.
@@ -193,8 +221,8 @@ impl Groups {
         if self.groups.contains_key(name) {
             return false;
         }
-        self.bytes += group.bytes() + name.len();
-        self.groups.insert(name.into(), group);
+        self.bytes.0 += group.bytes(name);
+        self.groups.insert(name.into(), Box::new(group));
         true
     }
 
@@ -202,7 +230,7 @@ impl Groups {
     pub fn remove(&mut self, name: &[u8]) -> bool {
         match self.groups.remove(name) {
             Some(group) => {
-                self.bytes -= group.bytes() + name.len();
+                self.bytes.0 -= group.bytes(name);
                 true
             }
             None => false,
@@ -211,47 +239,36 @@ impl Groups {
 
     /// The group of that name.
     pub fn get(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(name)
+        self.groups.get(name).map(Box::as_ref)
     }
 
     /// Changes the group of that name: what the closure gave, `None` without the group.
     pub fn change<R>(&mut self, name: &[u8], change: impl FnOnce(&mut Group) -> R) -> Option<R> {
         let group = self.groups.get_mut(name)?;
-        let before = group.bytes();
+        let before = group.bytes(name);
         let result = change(group);
-        self.bytes = self.bytes + group.bytes() - before;
+        self.bytes.resize(before, group.bytes(name));
         Some(result)
     }
 
     /// All of them by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&[u8], &Group)> {
-        self.groups.iter().map(|(name, group)| (&**name, group))
+        self.groups.iter().map(|(name, group)| (&**name, &**group))
     }
 
     /// Frees pending entries, then groups: how many pieces went.
     pub(super) fn crumble(&mut self, pieces: usize) -> usize {
         let mut freed = 0;
         while freed < pieces
-            && let Some(mut last) = self.groups.last_entry()
+            && let Some((name, mut group)) = self.groups.pop_last()
         {
-            let group = last.get_mut();
-            let before = group.bytes();
-            let mut went = group.pending.crumble(pieces - freed);
-            self.bytes = self.bytes + group.bytes() - before;
-            if let Some(mut consumer) = group.consumers.last_entry() {
-                went += consumer.get_mut().pending.crumble(pieces - freed);
-                if consumer.get().pending.is_empty() {
-                    let (name, _) = consumer.remove_entry();
-                    group.names_bytes -= NAMED_BYTES + name.len();
-                    self.bytes -= NAMED_BYTES + name.len();
-                    went += 1;
-                }
-            } else if went == 0 {
-                let (name, group) = last.remove_entry();
-                self.bytes -= group.bytes() + name.len();
-                went = 1;
+            self.bytes.0 -= group.bytes(&name);
+            let went = group.crumble(pieces - freed);
+            if went > 0 {
+                self.bytes.0 += group.bytes(&name);
+                self.groups.insert(name, group);
             }
-            freed += went;
+            freed += went.max(1);
         }
         freed
     }

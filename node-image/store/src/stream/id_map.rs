@@ -9,29 +9,36 @@
 //! a full chunk is split in half.
 //!
 //! Invariants: no chunk is empty; a chunk's key is at or below its first id and above all ids of
-//! the chunk before; `len` counts the ids.
+//! the chunk before; `len` counts the ids; `bytes` is the sum over the chunks.
 //!
 //! Not known here: what the values mean.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::id::StreamId;
+use crate::heap::{self, Tally};
 
 /// Ids of a chunk at most, so that a copy of one stays short.
 const CHUNK_MAX: usize = 128;
 
-type Chunk<V> = Arc<Vec<(StreamId, V)>>;
+type Ids<V> = Vec<(StreamId, V)>;
+type Chunk<V> = Arc<Ids<V>>;
+
+fn chunk_bytes<V>(chunk: &Ids<V>) -> usize {
+    heap::shared(size_of::<Ids<V>>()) + heap::array::<(StreamId, V)>(chunk.capacity())
+}
 
 /// A sorted map with shared chunks.
 #[derive(Clone, Debug)]
 pub struct IdMap<V> {
     chunks: BTreeMap<StreamId, Chunk<V>>,
     len: usize,
+    bytes: Tally,
 }
 
 impl<V> Default for IdMap<V> {
     fn default() -> Self {
-        Self { chunks: BTreeMap::new(), len: 0 }
+        Self { chunks: BTreeMap::new(), len: 0, bytes: Tally(0) }
     }
 }
 
@@ -46,15 +53,29 @@ impl<V: Clone> IdMap<V> {
         self.len == 0
     }
 
+    /// Its memory.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.bytes.0 + heap::tree::<StreamId, Chunk<V>>(self.chunks.len())
+    }
+
     /// The chunk in which an id is, or would be.
     fn chunk(&self, id: StreamId) -> Option<(StreamId, &Chunk<V>)> {
         let below = self.chunks.range(..=id).next_back();
         below.map(|(first, chunk)| (*first, chunk))
     }
 
-    fn chunk_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Vec<(StreamId, V)>)> {
-        let below = self.chunks.range_mut(..=id).next_back();
-        below.map(|(first, chunk)| (*first, Arc::make_mut(chunk)))
+    /// The same, copied first if it is shared, with the count that a change of it must keep.
+    fn chunk_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Ids<V>, &mut Tally)> {
+        let (first, chunk) = self.chunks.range_mut(..=id).next_back()?;
+        if Arc::get_mut(chunk).is_none() {
+            *chunk = Arc::new(heap::copy(chunk));
+        }
+        Some((*first, Arc::get_mut(chunk)?, &mut self.bytes))
+    }
+
+    fn add_chunk(&mut self, first: StreamId, ids: Ids<V>) {
+        self.bytes.0 += chunk_bytes(&ids);
+        self.chunks.insert(first, Arc::new(ids));
     }
 
     /// The value of an id.
@@ -67,7 +88,7 @@ impl<V: Clone> IdMap<V> {
     /// The value of an id, to be changed.
     pub fn get_mut(&mut self, id: StreamId) -> Option<&mut V> {
         self.get(id)?;
-        let (_, chunk) = self.chunk_mut(id)?;
+        let (_, chunk, _) = self.chunk_mut(id)?;
         let at = chunk.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         chunk.get_mut(at).map(|(_, value)| value)
     }
@@ -82,7 +103,7 @@ impl<V: Clone> IdMap<V> {
             last.last().is_none_or(|(last, _)| *last < id) && last.len() >= CHUNK_MAX
         });
         if is_last {
-            self.chunks.insert(id, Arc::new(vec![(id, value)]));
+            self.add_chunk(id, vec![(id, value)]);
             return None;
         }
         if self.chunk(id).is_none()
@@ -90,15 +111,21 @@ impl<V: Clone> IdMap<V> {
         {
             self.chunks.insert(id, first);
         }
-        let upper = self.chunk_mut(id).and_then(|(_, chunk)| {
+        let upper = self.chunk_mut(id).and_then(|(_, chunk, bytes)| {
+            let before = chunk_bytes(chunk);
             let at = chunk.partition_point(|(before, _)| *before < id);
             chunk.insert(at, (id, value));
-            (chunk.len() > CHUNK_MAX).then(|| chunk.split_off(CHUNK_MAX / 2))
+            let upper = (chunk.len() > CHUNK_MAX).then(|| chunk.split_off(CHUNK_MAX / 2));
+            if upper.is_some() {
+                heap::shrink(chunk);
+            }
+            bytes.resize(before, chunk_bytes(chunk));
+            upper
         });
         if let Some(upper) = upper
             && let Some((first, _)) = upper.first()
         {
-            self.chunks.insert(*first, Arc::new(upper));
+            self.add_chunk(*first, upper);
         }
         None
     }
@@ -106,13 +133,22 @@ impl<V: Clone> IdMap<V> {
     /// Takes an id out: the value that it had.
     pub fn remove(&mut self, id: StreamId) -> Option<V> {
         self.get(id)?;
-        let (key, chunk) = self.chunk_mut(id)?;
+        let (key, chunk, bytes) = self.chunk_mut(id)?;
         let at = chunk.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         let (_, value) = chunk.remove(at);
+        let before = chunk_bytes(chunk);
         if chunk.is_empty() {
+            bytes.0 -= before;
             self.chunks.remove(&key);
+        } else if chunk.len() <= chunk.capacity() / 8 {
+            heap::shrink(chunk);
+            bytes.resize(before, chunk_bytes(chunk));
         }
         self.len -= 1;
+        if self.len == 0 {
+            // An emptied map keeps its root.
+            *self = Self::default();
+        }
         Some(value)
     }
 
@@ -138,6 +174,7 @@ impl<V: Clone> IdMap<V> {
             && let Some((_, chunk)) = self.chunks.pop_last()
         {
             freed += chunk.len();
+            self.bytes.0 -= chunk_bytes(&chunk);
         }
         self.len -= freed;
         freed
@@ -164,7 +201,8 @@ mod tests {
         let full = map.chunks.iter().all(|(key, chunk)| {
             chunk.first().is_some_and(|(first, _)| key <= first) && chunk.len() <= CHUNK_MAX
         });
-        sorted && full && map.iter().count() == map.len()
+        let bytes: usize = map.chunks.values().map(|chunk| chunk_bytes(chunk)).sum();
+        sorted && full && bytes == map.bytes.0 && map.iter().count() == map.len()
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! Not known here: other nodes, and when a node is full.
 
 use super::id::StreamId;
+use crate::heap;
 use crate::listpack::{
     self, Builder, Damaged, EMPTY_BYTES, Element, Elements, element_at, entry_bytes, write_entry,
 };
@@ -23,11 +24,8 @@ use crate::listpack::{
 const DELETED: u8 = 1;
 const SAME_FIELDS: u8 = 2;
 
-/// What a node costs beyond its bytes.
-pub(super) const NODE_BYTES: usize = size_of::<Node>() + 48;
-
 /// A run of entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Node {
     /// The fields of the first entry, as listpack entries.
     fields: Box<[u8]>,
@@ -37,6 +35,12 @@ pub struct Node {
     pub(super) live: u64,
     pub(super) deleted: u64,
     pub(super) last_id: StreamId,
+}
+
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        Self { fields: self.fields.clone(), entries: heap::copy(&self.entries), ..*self }
+    }
 }
 
 /// An entry of a stream.
@@ -101,7 +105,7 @@ impl Node {
 
     fn with_fields(row: Vec<u8>, field_count: usize) -> Self {
         Self {
-            fields: row.into_boxed_slice(),
+            fields: row.as_slice().into(),
             field_count,
             entries: Vec::new(),
             elements: 0,
@@ -111,9 +115,16 @@ impl Node {
         }
     }
 
-    /// An estimate of its memory.
+    /// Its memory.
     pub(super) fn bytes(&self) -> usize {
-        NODE_BYTES + self.fields.len() + self.entries.len()
+        heap::shared(size_of::<Self>())
+            + heap::block(self.fields.len())
+            + heap::block(self.entries.capacity())
+    }
+
+    /// Gives up the capacity for more entries: none will come.
+    pub(super) fn close(&mut self) {
+        heap::shrink(&mut self.entries);
     }
 
     /// Bytes of its listpack: asked for by each entry to come, so that nothing is built for it.

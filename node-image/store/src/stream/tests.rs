@@ -35,8 +35,8 @@ fn assert_sound(log: &Log) {
     assert!(all.is_sorted_by(|a, b| a < b));
     assert!(log.nodes.values().all(|node| node.live > 0));
     assert!(log.nodes.values().all(|node| node.listpack_bytes() == node.listpack().len()));
-    let bytes: usize = log.nodes.values().map(|node| node.bytes() + LINK_BYTES).sum();
-    assert_eq!(bytes, log.bytes);
+    let bytes: usize = log.nodes.values().map(|node| node.bytes()).sum();
+    assert_eq!(bytes, log.bytes.0);
 }
 
 fn again(log: &Log) -> Log {

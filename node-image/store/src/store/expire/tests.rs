@@ -102,12 +102,13 @@ fn a_plain_field_costs_no_byte_more_than_before_and_a_timed_one_its_deadline() {
     let limits = store.limits();
     let large = || {
         let mut hash = Hash::new();
-        (0..1_000_u32).for_each(|n| _ = hash.set(&n.to_be_bytes(), b"v", &limits));
+        (0..1_000_u32).for_each(|n| _ = hash.set(&n.to_be_bytes(), &[b'v'; 16], &limits));
         hash
     };
     let (plain, mut timed) = (large(), large());
     assert!(timed.set_expiry(&7_u32.to_be_bytes(), Some(5), &limits));
-    assert_eq!(timed.heap_bytes() - plain.heap_bytes(), 8);
+    // The eight bytes of the deadline take this value to the allocator's next size class.
+    assert_eq!(timed.heap_bytes() - plain.heap_bytes(), 16);
     assert!(timed.set_expiry(&7_u32.to_be_bytes(), None, &limits));
     assert_eq!(timed, plain);
     // A small hash is its block, or nearly so.

@@ -1,0 +1,85 @@
+//! What the allocator holds for a structure, computed from its lengths and capacities.
+//!
+//! Every count of memory is built from these functions. They do not ask the allocator, so a count
+//! is the same on every machine and in every run (ADR 31).
+//!
+//! Not known here: the structures that are counted.
+
+use crate::entry;
+
+/// The two reference counts in front of what an `Arc` holds.
+const COUNTS_BYTES: usize = 2 * size_of::<usize>();
+
+/// Entries in one node of the standard library's B-tree.
+const TREE_NODE_ENTRIES: usize = 11;
+
+/// An allocation of this size, rounded up to the allocator's size class.
+pub const fn block(bytes: usize) -> usize {
+    entry::allocated(bytes)
+}
+
+/// A `Box<T>`.
+pub const fn boxed<T>() -> usize {
+    block(size_of::<T>())
+}
+
+/// An `Arc` around a value of this size.
+pub const fn shared(bytes: usize) -> usize {
+    block(COUNTS_BYTES + bytes)
+}
+
+/// The buffer of a `Vec<T>` with this capacity.
+pub const fn array<T>(capacity: usize) -> usize {
+    block(capacity * size_of::<T>())
+}
+
+/// The nodes of a `BTreeMap<K, V>` with this many entries. The first entry costs a whole node.
+/// Beyond one node this is an estimate: the map does not report how full its nodes are, and
+/// insertion in order, the usual case, leaves them about half full.
+pub const fn tree<K, V>(len: usize) -> usize {
+    let leaf = 2 * size_of::<usize>() + TREE_NODE_ENTRIES * (size_of::<K>() + size_of::<V>());
+    let inner = leaf + (TREE_NODE_ENTRIES + 1) * size_of::<usize>();
+    match len {
+        0 => 0,
+        1..=TREE_NODE_ENTRIES => block(leaf),
+        _ => len.div_ceil(7) * block(leaf) + len.div_ceil(42) * block(inner),
+    }
+}
+
+/// A copy with the same capacity. `Vec::clone` drops the spare capacity, which would change the
+/// size of a structure behind the back of its count whenever a write copies a shared part.
+pub(crate) fn copy<T: Clone>(items: &Vec<T>) -> Vec<T> {
+    let mut copy = Vec::with_capacity(items.capacity());
+    copy.extend_from_slice(items);
+    copy
+}
+
+/// Gives up spare capacity. `Vec::shrink_to_fit` alone only reports that it did: the allocator
+/// keeps a block in place as long as half of it is used.
+pub(crate) fn shrink<T>(items: &mut Vec<T>) {
+    if array::<T>(items.len()) < array::<T>(items.capacity()) {
+        let mut smaller = Vec::with_capacity(items.len());
+        smaller.append(items);
+        *items = smaller;
+    }
+}
+
+/// A running count of bytes inside a value. Any two are equal, because values with the same
+/// contents are equal whatever spare capacity their histories left them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally(pub(crate) usize);
+
+impl Tally {
+    /// A part of the value has changed its size.
+    pub(crate) fn resize(&mut self, before: usize, after: usize) {
+        self.0 = self.0 + after - before;
+    }
+}
+
+impl PartialEq for Tally {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Tally {}
