@@ -1,8 +1,8 @@
 //! What connections cost, and ending the costliest when all together cost too much.
 //!
-//! `maxmemory-clients` bounds the sum over ordinary clients and subscribers, and `maxmemory` counts
-//! them beside the data. A client is counted anew whenever it was read from or written to; at the
-//! end of a turn in which the sum is too large, the largest clients are ended first, until it is
+//! `maxmemory-clients` bounds the sum over ordinary clients and subscribers; what it does not bound
+//! counts against `maxmemory`. A client is counted again whenever it was read from, written to or
+//! sent a message. When the sum is too large, the largest clients are ended first, until it is
 //! not. CLIENT NO-EVICT saves a client from that, though what it costs still counts. Without a
 //! bound nothing is counted.
 //!
@@ -17,10 +17,11 @@
 
 use std::mem::size_of;
 
+use holdfast_store::heap;
 use holdfast_wire::resp::reply::Bound;
 use holdfast_wire::resp::request::Parser;
 
-use crate::clients::{Client, ClientId, ClientKind};
+use crate::clients::{Blocked, Client, ClientId, ClientKind};
 use crate::config::{Config, Name};
 use crate::core::Core;
 
@@ -42,6 +43,34 @@ const CLIENT_BYTES_MIN: usize = 128 * 1024;
 
 /// What a key that is watched costs beside its bytes, in the client and in the table.
 const WATCHED_KEY_BYTES: usize = 128;
+
+/// What a blocked client costs in the table of waiters, for each of its keys.
+const AWAITED_KEY_BYTES: usize = 320;
+
+/// The bound of `maxmemory-clients`; `None` without one.
+pub(crate) fn bound_of(config: &Config) -> Option<usize> {
+    let max = match config.int(Name::MaxmemoryClients) {
+        0 => None,
+        percent @ ..0 => {
+            let whole = config.int(Name::Maxmemory);
+            (whole > 0).then(|| (whole / 100 * -percent) as usize)
+        }
+        bytes => usize::try_from(bytes).ok(),
+    };
+    max.map(|max| max.max(CLIENT_BYTES_MIN))
+}
+
+/// The memory of a list of arguments that was copied out of a request.
+pub(crate) fn arguments_bytes(args: &[Vec<u8>]) -> usize {
+    let texts: usize = args.iter().map(|arg| heap::block(arg.len())).sum();
+    heap::array::<Vec<u8>>(args.len()) + texts
+}
+
+/// The request is kept, and its keys twice more: with the client and in the table.
+fn blocked_bytes(blocked: &Blocked) -> usize {
+    let keys = &blocked.block.keys;
+    arguments_bytes(&blocked.args) + 2 * arguments_bytes(keys) + keys.len() * AWAITED_KEY_BYTES
+}
 
 impl Client {
     /// Bytes of requests that have come and are not yet done with; a large argument whose header
@@ -72,7 +101,10 @@ impl Client {
             + watching
             + self.subscriptions.bytes()
             + prefixes
+            + self.blocked.as_deref().map_or(0, blocked_bytes)
             + self.name.len()
+            + self.lib_name.len()
+            + self.lib_version.len()
     }
 
     /// What the connection costs, with what it will cost once the argument that is on its way is
@@ -200,20 +232,20 @@ impl Core {
 
     /// Whether it matters what clients cost.
     fn counts_clients(&self) -> bool {
-        self.memory.limit > 0 || self.client_bytes_max().is_some()
+        self.memory.limit > 0 || self.memory.client_bytes_max.is_some()
     }
 
-    /// The bound of `maxmemory-clients`; `None` without one.
-    fn client_bytes_max(&self) -> Option<usize> {
-        let max = match self.config.int(Name::MaxmemoryClients) {
-            0 => None,
-            percent @ ..0 => {
-                let whole = self.config.int(Name::Maxmemory);
-                (whole > 0).then(|| (whole / 100 * -percent) as usize)
+    /// A message was added to a client's output. One turn can send more of them than the memory
+    /// holds, so the bound is enforced now rather than at its end.
+    pub(crate) fn on_pushed(&mut self, id: ClientId) {
+        self.want_flush(id);
+        if self.memory.client_bytes_max.is_some() {
+            let before = self.clients.claims;
+            self.count_client(id);
+            if self.clients.claims > before {
+                self.evict_clients();
             }
-            bytes => usize::try_from(bytes).ok(),
-        };
-        max.map(|max| max.max(CLIENT_BYTES_MIN))
+        }
     }
 
     /// Counts a client anew.
@@ -241,7 +273,7 @@ impl Core {
 
     /// Ends the largest clients until the rest is within the bound.
     pub fn evict_clients(&mut self) {
-        let Some(max) = self.client_bytes_max() else { return };
+        let Some(max) = self.memory.client_bytes_max else { return };
         if self.clients.claims <= max {
             return;
         }
@@ -282,6 +314,7 @@ impl Core {
         self.close(id);
         if let Some(client) = self.clients.get_mut(id) {
             client.output.clear();
+            client.multi = None;
             client.put_back(Vec::new(), 0, Parser::default());
         }
         self.count_client(id);

@@ -79,8 +79,9 @@ pub struct Multi {
 impl Multi {
     /// Adds a request and the facts about it.
     pub fn push(&mut self, command: &'static Command, flags: Flags, args: Vec<Vec<u8>>) {
-        let words: usize = args.iter().map(|arg| arg.len() + std::mem::size_of::<Vec<u8>>()).sum();
-        self.bytes += words;
+        // The queue doubles as it grows, so a command may take twice its own place in it.
+        let place = 2 * size_of::<(&Command, Vec<Vec<u8>>)>();
+        self.bytes += place + crate::client_memory::arguments_bytes(&args);
         self.some_have |= flags.0;
         self.some_lack |= !flags.0;
         self.queued.push((command, args));

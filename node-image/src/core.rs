@@ -421,7 +421,7 @@ impl Core {
             && !client.close_now
         {
             client.output.push(bytes, after);
-            self.want_flush(id);
+            self.on_pushed(id);
         }
     }
 

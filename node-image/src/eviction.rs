@@ -3,7 +3,8 @@
 //! Before each command of a client it is looked whether there is room. If not, first what was
 //! removed before is freed, then keys go one by one as the policy chooses them, until there is room
 //! or the time for one go is over; then it goes on in the next turn, and commands may run
-//! meanwhile. Only when nothing is left that may go are commands that need memory refused.
+//! meanwhile. Each go frees at least what was added since the last one, so that writers cannot
+//! outrun it. Only when nothing is left that may go are commands that need memory refused.
 //!
 //! What went is an effect like any other: replicas, the file and migrations get a DEL for it
 //! before whatever the command does. A replica removes nothing by itself, unless it is told to;
@@ -17,6 +18,7 @@ use holdfast_store::Victim;
 use crate::config::Name;
 use crate::core::Core;
 use crate::latency::Event;
+use crate::memory::resident;
 use crate::notify::EventClass;
 
 /// Pieces that are freed, or keys that go, between two looks at the clock.
@@ -51,6 +53,7 @@ pub fn is_short(core: &mut Core) -> bool {
 
 /// In each turn: goes on with what has taken too long before.
 pub fn on_turn(core: &mut Core) {
+    resident::on_turn(core);
     if core.memory.is_making_room {
         make_room(core);
     }
@@ -58,6 +61,7 @@ pub fn on_turn(core: &mut Core) {
 
 /// The beat of the clock: looks even if no client asks for anything.
 pub fn cron(core: &mut Core) {
+    resident::cron(core);
     if core.memory.limit > 0 {
         make_room(core);
     }
@@ -74,7 +78,13 @@ fn make_room(core: &mut Core) {
         return;
     }
     let counted = core.counted_bytes();
-    let surplus = counted.saturating_sub(core.memory.limit);
+    let before = core.memory.counted_before.replace(counted);
+    let added = before.map_or(0, |before| counted.saturating_sub(before));
+    if added > 0 {
+        resident::note_written(core, added);
+    }
+    let limit = core.memory.limit.saturating_sub(core.memory.resident.reduction());
+    let surplus = counted.saturating_sub(limit);
     let is_over = surplus > 0 && core.memory.limit > 0;
     note_excess(core, is_over);
     let room = if !is_over || !may_remove(core) {
@@ -84,7 +94,8 @@ fn make_room(core: &mut Core) {
         Room::HeldUp
     } else {
         let began = Instant::now();
-        let room = remove_some(core, surplus, began);
+        let room = remove_some(core, surplus, added, began);
+        core.memory.counted_before = Some(core.counted_bytes());
         core.latency.note(Event::EvictionCycle, core.now_ms, began.elapsed());
         room
     };
@@ -122,7 +133,7 @@ fn held_bytes(core: &Core) -> usize {
 
 /// The goal is set once: what the DELs themselves cost, in messages to those who track keys, must
 /// not make more keys go.
-fn remove_some(core: &mut Core, surplus: usize, began: Instant) -> Room {
+fn remove_some(core: &mut Core, surplus: usize, added: usize, began: Instant) -> Room {
     let held = held_bytes(core);
     for step in 1_usize.. {
         if core.store.has_buried() {
@@ -137,10 +148,11 @@ fn remove_some(core: &mut Core, surplus: usize, began: Instant) -> Room {
                 Victim::Nobody => return Room::None,
             }
         }
-        if held.saturating_sub(held_bytes(core)) >= surplus {
+        let freed = held.saturating_sub(held_bytes(core));
+        if freed >= surplus {
             return Room::Enough;
         }
-        let is_time = step.is_multiple_of(STEPS);
+        let is_time = freed >= added && step.is_multiple_of(STEPS);
         if is_time && core.memory.patience.is_some_and(|patience| began.elapsed() > patience) {
             return Room::Making;
         }

@@ -72,6 +72,7 @@ pub mod transport;
 pub mod waiting;
 pub mod watch;
 
+pub use allocator::Allocator;
 pub use start::main_with_args;
 
 /// The version of Redis whose dialect is spoken; clients choose features by it.

@@ -4,7 +4,8 @@
 //!   used     everything below
 //!   counted  data, what is removed and not freed yet, clients, backlog, scripts, tables
 //!   not      replicas' output, bytes on their way to the file, old values that snapshots need,
-//!            the part of the log above the backlog's size
+//!            the part of the log above the backlog's size, an incoming full sync, clients as far
+//!            as `maxmemory-clients` bounds them
 //! ```
 //!
 //! Data is counted by the store as the allocator rounds it, buffers by what they hold. What is not
@@ -14,6 +15,8 @@
 //! The whole is added up for INFO and a few times a second; for each command only what changes by
 //! commands is looked at. Not known here: what happens when memory is short (`eviction.rs`).
 
+pub mod resident;
+
 use std::time::Duration;
 
 use holdfast_store::{EvictBy, Eviction};
@@ -22,9 +25,19 @@ use crate::clients::ClientKind;
 use crate::config::{Config, Name};
 use crate::core::Core;
 use crate::defrag::Defragmentation;
+use crate::replication::receive::room;
 
 /// Buffers of the event loop.
 const LOOP_BYTES: usize = 64 * 1024 + 1024 * 16;
+
+/// The least that [`allowance`] grants.
+const ALLOWANCE_BYTES_MIN: usize = 1 << 20;
+
+/// The size of a buffer that does not count against `maxmemory`: a 32nd of the node's budget, and
+/// at most `bytes_max`, which is also what a node without a budget (0) gets.
+pub(crate) fn allowance(budget: usize, bytes_max: usize) -> usize {
+    if budget == 0 { bytes_max } else { (budget / 32).max(ALLOWANCE_BYTES_MIN).min(bytes_max) }
+}
 
 /// What a core remembers about its memory between two commands.
 #[derive(Debug)]
@@ -52,6 +65,14 @@ pub struct Memory {
     pub reply_buffers_keep_ms: Option<i64>,
     /// `activedefrag`.
     pub defrag: Defragmentation,
+    /// The resident set and its limit.
+    pub resident: resident::Resident,
+    /// The bound of `maxmemory-clients`; `None` without one.
+    pub client_bytes_max: Option<usize>,
+    /// What was counted when room was last made; `None` after a change of the configuration.
+    pub(crate) counted_before: Option<usize>,
+    /// This replica has discarded its data to make room for a full sync.
+    pub(crate) has_discarded: bool,
 }
 
 impl Default for Memory {
@@ -68,6 +89,10 @@ impl Default for Memory {
             keeps_reply_buffers: false,
             reply_buffers_keep_ms: Some(crate::client_memory::REPLY_BUFFERS_KEEP_MS),
             defrag: Defragmentation::default(),
+            resident: resident::Resident::default(),
+            client_bytes_max: None,
+            counted_before: None,
+            has_discarded: false,
         }
     }
 }
@@ -82,6 +107,22 @@ impl Memory {
     /// True when keys go by how they are used.
     pub fn counts_use(&self) -> bool {
         self.limit > 0 && self.goes_by_use()
+    }
+
+    /// What buffers are sized by: `maxmemory`, or else the memory limit of the process.
+    fn budget(&self) -> Option<usize> {
+        if self.limit > 0 { Some(self.limit) } else { self.resident.limit() }
+    }
+
+    /// The size of a buffer that does not count against `maxmemory`, at most `bytes_max`.
+    pub fn allowance(&self, bytes_max: usize) -> usize {
+        allowance(self.budget().unwrap_or(0), bytes_max)
+    }
+
+    /// So much of the clients' memory evicts no keys, because clients are disconnected before they
+    /// need more. The cap keeps it within the headroom above `maxmemory`.
+    fn exempt_client_bytes(&self) -> usize {
+        self.client_bytes_max.map_or(0, |bound| bound.min(self.limit / 8))
     }
 
     /// The least room of a reply buffer.
@@ -104,6 +145,9 @@ impl Memory {
         let samples = config.size(Name::MaxmemorySamples);
         self.policy = by.map(|by| Eviction { by, volatile, samples });
         self.patience = patience(config.int(Name::MaxmemoryEvictionTenacity));
+        self.client_bytes_max = crate::client_memory::bound_of(config);
+        self.resident.reset();
+        self.counted_before = None;
         // Whoever asks next finds out; and time does, if nobody asks.
         self.is_short = false;
         self.is_making_room = self.limit > 0;
@@ -129,15 +173,9 @@ pub fn kernel_bytes(file: &str, word: &str) -> u64 {
     kilobytes.unwrap_or(0) * 1024
 }
 
-/// Where the limit of a container stands, by the version of its control group.
-const CONTAINER_LIMITS: [&str; 2] =
-    ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-
 /// What this process can still take before the kernel ends it; `None` where nobody tells.
 fn free_bytes() -> Option<u64> {
-    let limit = CONTAINER_LIMITS
-        .iter()
-        .find_map(|file| std::fs::read_to_string(file).ok()?.trim().parse::<u64>().ok());
+    let limit = resident::container_limit().map(|limit| limit as u64);
     let resident = || kernel_bytes("/proc/self/status", "VmRSS:");
     let container = limit.map_or(u64::MAX, |limit| limit.saturating_sub(resident()));
     match kernel_bytes("/proc/meminfo", "MemAvailable:") {
@@ -168,6 +206,10 @@ pub struct Usage {
     pub log_surplus: usize,
     /// Ordinary clients and subscribers.
     pub clients: usize,
+    /// The part of `clients` that `maxmemory-clients` bounds instead of `maxmemory`.
+    pub clients_exempt: usize,
+    /// Keys that a full sync has brought so far.
+    pub incoming: usize,
     /// Connections of replicas.
     pub replicas: usize,
     /// On its way to the append-only file.
@@ -200,6 +242,8 @@ impl Usage {
             backlog: core.log.room_bytes(),
             log_surplus: core.log.surplus_bytes(),
             clients,
+            clients_exempt: clients.min(core.memory.exempt_client_bytes()),
+            incoming: room::incoming_bytes(core),
             replicas,
             file: usize::try_from(core.shared.stats.aof_waiting_bytes.get()).unwrap_or(0),
             scripts: core.scripts.lua_bytes() + core.scripts.cached_bytes(),
@@ -216,12 +260,21 @@ impl Usage {
 
     /// What `maxmemory` is about.
     pub fn counted(&self) -> usize {
-        self.data + self.buried + self.clients + self.tracking + self.others()
+        self.data
+            + self.buried
+            + (self.clients - self.clients_exempt)
+            + self.tracking
+            + self.others()
     }
 
     /// What it is not about.
     pub fn not_counted(&self) -> usize {
-        self.side + self.log_surplus + self.replicas + self.file
+        self.side
+            + self.log_surplus
+            + self.replicas
+            + self.file
+            + self.clients_exempt
+            + self.incoming
     }
 
     /// All but the data.
@@ -240,7 +293,7 @@ impl Core {
     pub fn counted_bytes(&self) -> usize {
         self.store.used_bytes()
             + self.store.buried_bytes()
-            + self.clients.counted_bytes
+            + self.clients.counted_bytes.saturating_sub(self.memory.exempt_client_bytes())
             + self.tracking.bytes()
             + self.memory.others
     }
@@ -307,9 +360,11 @@ mod tests {
             tracking: 1024,
             observed: 2048,
             functions: 4096,
+            incoming: 8192,
+            clients_exempt: 60,
         };
-        assert_eq!(usage.total(), 8191);
-        assert_eq!(usage.not_counted(), 8 + 32 + 128 + 256);
-        assert_eq!(usage.overhead(), 8189);
+        assert_eq!(usage.total(), 16383);
+        assert_eq!(usage.not_counted(), 8 + 32 + 128 + 256 + 8192 + 60);
+        assert_eq!(usage.overhead(), 16381);
     }
 }

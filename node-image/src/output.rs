@@ -14,6 +14,7 @@ use std::io::{self, IoSlice, Write};
 use std::ops::Deref;
 use std::sync::Arc;
 
+use holdfast_store::heap;
 use holdfast_wire::resp::reply::LargeValue;
 use holdfast_wire::resp::shared::Shared;
 
@@ -37,6 +38,16 @@ const KEPT_BYTES_MAX: usize = 64 * 1024;
 enum Bytes {
     Own(Vec<u8>),
     Shared(Shared),
+}
+
+impl Bytes {
+    /// Memory beyond its length. A short reply can be sealed in a large buffer.
+    fn spare_bytes(&self) -> usize {
+        match self {
+            Bytes::Own(bytes) => heap::block(bytes.capacity()) - bytes.len(),
+            Bytes::Shared(_) => 0,
+        }
+    }
 }
 
 impl Deref for Bytes {
@@ -65,6 +76,8 @@ pub struct Output {
     /// Bytes of the first segment that have been written.
     written: usize,
     sealed_bytes: usize,
+    /// Unused capacity of the sealed segments.
+    spare_bytes: usize,
     /// Bytes of the open buffer that left when it was last emptied.
     last_bytes: usize,
     /// The most that the open buffer has held, since that was last asked for.
@@ -120,6 +133,12 @@ impl Output {
 
     /// Adds bytes that depend on `after`.
     pub fn push(&mut self, bytes: &[u8], after: u64) {
+        // A backlog grows in chunks: one buffer would double, and be copied, at any size.
+        let is_full = self.open.len() + bytes.len() > self.open.capacity();
+        if is_full && self.open.capacity() >= KEPT_BYTES_MAX && !self.open.is_empty() {
+            self.seal();
+            self.reserve_open(KEPT_BYTES_MAX.max(bytes.len()));
+        }
         let mut open = self.take_open(after, OPEN_BYTES);
         open.extend_from_slice(bytes);
         self.put_open(open, after);
@@ -144,6 +163,7 @@ impl Output {
             return;
         }
         self.sealed_bytes += bytes.len();
+        self.spare_bytes += bytes.spare_bytes();
         self.sealed.push_back(Segment::Bytes { bytes, after });
     }
 
@@ -162,7 +182,9 @@ impl Output {
             self.sealed.remove(at);
         } else if let Some(place) = self.sealed.get_mut(at) {
             self.sealed_bytes += bytes.len();
-            *place = Segment::Bytes { bytes: Bytes::Own(bytes), after };
+            let bytes = Bytes::Own(bytes);
+            self.spare_bytes += bytes.spare_bytes();
+            *place = Segment::Bytes { bytes, after };
         }
         true
     }
@@ -269,6 +291,7 @@ impl Output {
             }
             self.written -= bytes.len();
             self.sealed_bytes -= bytes.len();
+            self.spare_bytes -= bytes.spare_bytes();
             self.sealed.pop_front();
         }
         if self.written == 0 {
@@ -322,7 +345,8 @@ impl Output {
 
     /// What all of it takes of the heap, kept room included.
     pub fn held_bytes(&self) -> usize {
-        self.sealed_bytes + self.open.capacity()
+        let segments = self.sealed.len() * size_of::<Segment>();
+        self.sealed_bytes + self.spare_bytes + segments + self.open.capacity()
     }
 
     /// Bytes that the open buffer has room for.

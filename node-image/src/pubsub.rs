@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use holdfast_store::glob;
+use holdfast_store::heap;
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 use holdfast_wire::slot::{Slot, key_slot};
 
@@ -70,10 +71,10 @@ pub struct Subscriptions {
 }
 
 /// What a subscription costs beside its name, in the client and in the table.
-const SUBSCRIPTION_BYTES: usize = 96;
+const SUBSCRIPTION_BYTES: usize = 128 + heap::tree::<ClientId, ()>(1);
 
 fn cost(name: &[u8]) -> usize {
-    2 * name.len() + SUBSCRIPTION_BYTES
+    2 * heap::block(name.len()) + SUBSCRIPTION_BYTES
 }
 
 impl Subscriptions {

@@ -34,8 +34,8 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 const DROPPED_AT_ONCE: usize = 100;
 
 /// What a key of the table costs beside its bytes, and what a reader of it costs.
-const KEY_BYTES: usize = 80;
-const READER_BYTES: usize = 24;
+const KEY_BYTES: usize = 80 + holdfast_store::heap::tree::<ClientId, ()>(1);
+const READER_BYTES: usize = 32;
 /// What the smallest table of a slot costs.
 const SLOT_BYTES: usize = 256;
 
@@ -294,8 +294,8 @@ impl Core {
 
     /// Makes the table as small as it must be; what leaves it counts as changed.
     pub fn bound_tracking_table(&mut self) {
-        let max = self.config.size(Name::TrackingTableMaxKeys);
-        if max == 0 || self.tracking.key_count <= max {
+        let max = self.tracked_keys_max();
+        if self.tracking.key_count <= max {
             self.tracking.pressure = 0;
             return;
         }
@@ -304,6 +304,17 @@ impl Core {
         let count = surplus.min(DROPPED_AT_ONCE.saturating_mul(self.tracking.pressure));
         let keys = self.tracking.readers.values().flat_map(HashMap::keys);
         self.drop_tracked(keys.take(count).cloned().collect());
+    }
+
+    /// The table counts against `maxmemory`, and a client can fill it by reading keys that do not
+    /// exist. So it gets no more than `maxmemory-clients` either.
+    fn tracked_keys_max(&self) -> usize {
+        let by_count = match self.config.size(Name::TrackingTableMaxKeys) {
+            0 => usize::MAX,
+            max => max,
+        };
+        let key_bytes = (self.tracking.bytes() / self.tracking.key_count.max(1)).max(1);
+        self.memory.client_bytes_max.map_or(by_count, |bytes| by_count.min(bytes / key_bytes))
     }
 
     /// Writes to these slots may happen elsewhere from now on, so that no copy of their keys can be

@@ -267,6 +267,7 @@ directives! {
         "10", Live, "How long making room may take at once: 10 is half a millisecond.";
     MaxmemoryClients "maxmemory-clients" "" K::BytesOrPercent, "0", Live,
         "What ordinary clients may cost together, or a share of maxmemory; 0 for no bound.";
+    HoldfastMemoryLimit "holdfast-memory-limit" "" SIZE, "0", Live, "Bytes that the process may have resident; 0 for the limit of its control group.";
     ReplicaIgnoreMaxmemory "replica-ignore-maxmemory" "slave-ignore-maxmemory" K::YesNo, "yes",
         Live, "A replica removes only what its primary removes.";
     LfuLogFactor "lfu-log-factor" "" ANY, "10", Live, "How slowly the use counter grows.";
@@ -487,8 +488,7 @@ directives! {
         "Events about keys that are published, as letters of classes.";
     TrackingTableMaxKeys "tracking-table-max-keys" "" K::Number { min: 0, max: I64 }, "1000000",
         Live, "Keys that are remembered for CLIENT TRACKING; 0 for no bound.";
-    WatchdogPeriod "watchdog-period" "" ANY, "0", Live,
-        "Accepted: /livez watches the core.";
+    WatchdogPeriod "watchdog-period" "" ANY, "0", Live, "Accepted: /livez watches the core.";
     // Scripts.
     LuaTimeLimit "lua-time-limit" "busy-reply-threshold" K::Number { min: 0, max: I64 }, "5000",
         Live, "Milliseconds after which a script has taken too long; 0 for never.";

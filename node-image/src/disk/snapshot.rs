@@ -251,7 +251,7 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     snapshots.side_bytes_peak = snapshots.side_bytes_peak.max(side_bytes);
     let mut share = std::mem::take(&mut snapshots.share);
     let usual = share.slice(core, watch.elapsed(), IDLE_BUDGET);
-    let is_urgent = side_bytes > SIDE_BYTES_MAX / 2;
+    let is_urgent = side_bytes > core.memory.allowance(SIDE_BYTES_MAX) / 2;
     let rests = share.is_scarce() && !is_urgent;
     // Little data is done with at once, however busy the core is.
     let is_new = std::mem::take(&mut core.persistence.snapshots.has_new);
@@ -278,7 +278,7 @@ pub fn wants_turn(core: &Core) -> bool {
 
 /// True while so many old values wait that no more may join them.
 pub fn is_crowded(core: &Core) -> bool {
-    core.store.side_buffer_bytes() > SIDE_BYTES_MAX
+    core.store.side_buffer_bytes() > core.memory.allowance(SIDE_BYTES_MAX)
 }
 
 /// One slice of one snapshot; false when it must wait.

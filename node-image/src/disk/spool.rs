@@ -121,8 +121,10 @@ impl Spool {
             self.pieces.push_back(Arc::new(std::mem::replace(&mut self.last, next)));
         }
         self.hear();
+        let memory_bytes =
+            crate::memory::allowance(self.config.size(Name::Maxmemory), MEMORY_BYTES);
         while !self.is_full
-            && self.bytes - self.leaving.1 > MEMORY_BYTES as u64
+            && self.bytes - self.leaving.1 > memory_bytes as u64
             && let Some(piece) = self.pieces.get(self.leaving.0).cloned()
         {
             let (count, at) = self.leaving;

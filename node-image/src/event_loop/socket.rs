@@ -150,6 +150,8 @@ pub(super) fn resume(core: &mut Core, id: ClientId) {
         core.to_read.insert(id);
     }
     execute::go_on(core, id);
+    check_input_size(core, id);
+    core.count_client(id);
 }
 
 /// Takes what has come out of the socket: how many bytes that were, and whether there is more. Who
@@ -256,13 +258,15 @@ fn input_bytes_max(core: &Core, client: &Client) -> usize {
 fn check_input_size(core: &mut Core, id: ClientId) {
     let Some(client) = core.clients.get(id) else { return };
     let waiting = waiting_bytes(client);
+    let (queued, limit) = (client.multi_bytes(), core.config.size(Name::ClientQueryBufferLimit));
     // An unauthenticated client may have sent a whole pipeline behind its AUTH; only a request
     // that is not complete within the limit is too much.
-    if waiting > input_bytes_max(core, client)
-        && !(client.is_waiting() && waiting <= core.config.size(Name::ClientQueryBufferLimit))
-    {
+    let is_too_long = waiting > input_bytes_max(core, client) && !client.is_waiting();
+    // The commands of an open transaction are input that has not run yet.
+    if (is_too_long || waiting + queued > limit) && !client.close_now && !client.kind.is_own() {
         tracing::warn!(
-            "Closing client that reached max query buffer length: addr={} qbuf={waiting}",
+            "Closing client that reached max query buffer length: addr={} qbuf={waiting} \
+             multi-mem={queued}",
             client.address
         );
         core.shared.stats.query_buffer_disconnections.add(1);

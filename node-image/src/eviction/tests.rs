@@ -98,6 +98,23 @@ fn making_room_ends_with_its_time_and_goes_on_in_the_next_turn() {
     assert!(!wants_turn(&core) && is_short(&mut core));
 }
 
+#[test]
+fn large_writes_do_not_outrun_the_eviction_of_small_keys() {
+    let mut core = core();
+    for n in 0..50_000 {
+        core.store.insert_text(0, format!("key:{n}").as_bytes(), b"v", Some(i64::MAX), 0);
+    }
+    set(&mut core, "maxmemory-policy", "volatile-random");
+    set(&mut core, "maxmemory-eviction-tenacity", "0");
+    let limit = core.counted_bytes();
+    set(&mut core, "maxmemory", &limit.to_string());
+    for n in 0..10 {
+        assert!(!is_short(&mut core));
+        assert!(core.counted_bytes() <= limit + 1000, "before write {n}");
+        core.store.insert_text(0, &[n], &vec![b'x'; 100_000], None, core.now_ms);
+    }
+}
+
 /// Clients that are ended for what they cost used to count until the end of the turn, and keys
 /// went for them.
 #[test]

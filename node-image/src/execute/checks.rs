@@ -10,7 +10,6 @@ use super::said;
 use crate::clients::{Client, ClientId, ClientKind};
 use crate::commands::spec::KeyUse;
 use crate::commands::{Command, CommandError, Flags, table};
-use crate::config::Name;
 use crate::core::Core;
 use crate::keys;
 use crate::pause::Stops;
@@ -262,8 +261,7 @@ fn allowed_now(
     refuse_in_subscriber_mode(core, id, command)?;
     if !is_between
         && !all_have.has(Flags::STALE)
-        && !core.config.yes(Name::ReplicaServeStaleData)
-        && core.replication.is_stale()
+        && crate::replication::receive::room::refuses_stale_reads(core)
     {
         return Err(CommandError::new(
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",

@@ -11,7 +11,6 @@ use holdfast_wire::slot::{Slot, key_slot};
 use super::{Call, run, write_timeout_reply};
 use crate::clients::ClientId;
 use crate::commands::{Command, CommandError, Flags, Origin, Outcome, table};
-use crate::config::Name;
 use crate::core::Core;
 use crate::keys;
 
@@ -134,8 +133,7 @@ fn call_found(
 /// What replication, disk and memory allow.
 fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), CommandError> {
     if !command.flags.has(Flags::STALE)
-        && !core.config.yes(Name::ReplicaServeStaleData)
-        && core.replication.is_stale()
+        && crate::replication::receive::room::refuses_stale_reads(core)
     {
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }

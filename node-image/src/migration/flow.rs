@@ -32,6 +32,8 @@ const PATIENCE_MS: i64 = 100;
 /// How much is on its way, seen by the core and by the job's thread.
 #[derive(Debug, Default)]
 pub struct Flow {
+    /// The node's `maxmemory`, which scales the bounds on what waits; 0 for none.
+    maxmemory: usize,
     bytes: AtomicUsize,
     /// Those of them that are changes.
     changes: AtomicUsize,
@@ -50,6 +52,15 @@ pub struct Flow {
 }
 
 impl Flow {
+    pub(super) fn new(maxmemory: usize) -> Self {
+        Self { maxmemory, ..Self::default() }
+    }
+
+    /// A bound of at most so many bytes that fits the headroom above `maxmemory`.
+    fn bound(&self, bytes_max: usize) -> usize {
+        2 * crate::memory::allowance(self.maxmemory, bytes_max / 2)
+    }
+
     pub(super) fn add(&self, bytes: usize, changes: usize) {
         self.bytes.fetch_add(bytes + changes, Relaxed);
         self.changes.fetch_add(changes, Relaxed);
@@ -64,7 +75,7 @@ impl Flow {
     pub(super) fn lend(&self, length: usize, changes: usize) {
         let before = self.borrowed.load(Relaxed);
         let now = match (changes, before) {
-            (0, ..BORROWED_BYTES_MANY) => before + length / 2,
+            (0, _) if before < self.bound(BORROWED_BYTES_MANY) => before + length / 2,
             (0, _) => before + length / 64,
             _ => before.saturating_sub(changes / 2),
         };
@@ -128,7 +139,8 @@ impl Flow {
 
     pub(super) fn is_full(&self, now_ms: i64) -> bool {
         let queued = || self.key_bytes().saturating_sub(self.streaming.load(Relaxed));
-        now_ms - self.taken_ms.load(Relaxed) < PATIENCE_MS && !self.has_room(queued, OLD_BYTES_MAX)
+        now_ms - self.taken_ms.load(Relaxed) < PATIENCE_MS
+            && !self.has_room(queued, self.bound(OLD_BYTES_MAX))
     }
 
     fn changes_max(&self, now_ms: i64) -> usize {

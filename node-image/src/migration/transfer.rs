@@ -98,7 +98,8 @@ impl<'a> Transfer<'a> {
         let mut peer = connect(road, job.target, PATIENCE)?;
         take_in(job, &mut peer, &slots)?;
         let (sender, feed) = channel();
-        let flow = Arc::new(Flow::default());
+        let maxmemory = road.shared.config.load().size(crate::config::Name::Maxmemory);
+        let flow = Arc::new(Flow::new(maxmemory));
         let begun = road.ask_core(|reply| KeyOrder::Export {
             job: job.number,
             slots: slots.clone(),

@@ -23,6 +23,8 @@ use crate::disk::snapshot::Parts;
 
 /// Bytes that a replica may leave unread before the rest waits in the append-only file.
 const UNREAD_BYTES_MAX: usize = 8 << 20;
+/// Bytes that wait in memory for a replica that keeps up, or whose stream waits on disk.
+const USUAL_BYTES_MAX: usize = 16 << 20;
 /// Who waits for a snapshot to begin hears so often that it is not forgotten.
 const NUDGE_MS: i64 = 1000;
 
@@ -300,6 +302,30 @@ pub fn close_all(core: &mut Core) {
     }
 }
 
+/// The process is near its memory limit: disconnects the replica for which the most bytes wait in
+/// memory, if they are more than a replica that keeps up needs. True when one was disconnected.
+pub(crate) fn close_costliest(core: &mut Core) -> bool {
+    let feed = &core.replication.feed;
+    let cost = |replica: &Replica| {
+        let client = core.clients.get(replica.client).filter(|client| !client.close_now)?;
+        let gathered = match replica.stage {
+            Stage::Snapshot(_) | Stage::Loading(_) | Stage::Loaded(_) => feed.gathered_bytes(),
+            _ => 0,
+        };
+        Some((client.output.len() + gathered, replica.client))
+    };
+    let usual = 2 * core.memory.allowance(USUAL_BYTES_MAX);
+    let costliest = feed.asked().filter_map(cost).max();
+    let Some((bytes, client)) = costliest.filter(|(bytes, _)| *bytes > usual) else { return false };
+    tracing::warn!(
+        "Disconnecting replica {}: {bytes} bytes wait for it, and the memory limit is near.",
+        name(core, client)
+    );
+    core.shared.stats.output_buffer_disconnections.add(1);
+    core.cut(client);
+    true
+}
+
 /// A connection is gone.
 pub fn on_client_closed(core: &mut Core, client: ClientId) {
     let feed = &mut core.replication.feed;
@@ -334,7 +360,7 @@ fn stream(core: &mut Core) {
     // What a slow replica does not read stays in the file.
     let has_room = |replica: &&Replica| {
         let unread = core.clients.get(replica.client).map_or(0, |client| client.output.len());
-        unread < UNREAD_BYTES_MAX || !core.persistence.keeps_log()
+        unread < core.memory.allowance(UNREAD_BYTES_MAX) || !core.persistence.keeps_log()
     };
     let behind: Vec<(ClientId, u64)> = core
         .replication

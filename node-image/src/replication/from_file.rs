@@ -135,10 +135,11 @@ fn join(core: &mut Core, fed: &mut FromFile, given: u64) -> bool {
 pub(super) fn on_turn(core: &mut Core) {
     let end = stream_end(core);
     let mut overgrown = Vec::new();
+    let gathered_max = 2 * core.memory.allowance(GATHERED_BYTES_MAX / 2);
     for fed in &mut core.replication.feed.from_file {
         if let Some((from, bytes)) = &mut fed.gathered {
             let until = *from + bytes.len() as u64;
-            if !core.log.copy(until..end.max(until), bytes) || bytes.len() > GATHERED_BYTES_MAX {
+            if !core.log.copy(until..end.max(until), bytes) || bytes.len() > gathered_max {
                 overgrown.push(fed.client);
             }
         }

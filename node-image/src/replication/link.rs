@@ -25,7 +25,7 @@ use super::ack::{self, Acks};
 use super::apply::apply;
 use super::handshake::{Greeting, answered, greeted, greetings};
 use super::history::StreamId;
-use super::receive::Receive;
+use super::receive::{Receive, room};
 use super::{PrimaryAddress, feed, resolve};
 use crate::config::Name;
 use crate::core::Core;
@@ -345,10 +345,11 @@ fn flush(core: &mut Core) {
 /// The stream rests while this node could not keep what it brings.
 pub fn is_held_back(core: &Core) -> bool {
     let Some(following) = core.replication.following.as_ref().filter(|f| f.is_streaming()) else {
-        return false;
+        return room::is_freeing(core);
     };
     let paused = core.pauses.is_asked_for(core.now_ms);
-    (paused && following.input.len() > PAUSED_BYTES_MAX) || crate::waiting::must_stream_wait(core)
+    let is_full = following.input.len() > core.memory.allowance(PAUSED_BYTES_MAX);
+    (paused && is_full) || crate::waiting::must_stream_wait(core)
 }
 
 /// Reads what has come, and what the last turn left. This has its place among the sockets: what

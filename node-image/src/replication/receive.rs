@@ -5,7 +5,10 @@
 //! ```
 //!
 //! The node's data stays as it is until the snapshot is complete and its checksum right; then the
-//! stores are exchanged. Not known here: sockets, and what follows the snapshot.
+//! stores are exchanged (unless both do not fit, see `room.rs`).
+//! Not known here: sockets, and what follows the snapshot.
+
+pub(crate) mod room;
 
 use std::sync::Arc;
 

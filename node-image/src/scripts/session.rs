@@ -212,8 +212,7 @@ fn check(ctx: &mut Ctx<'_>, flags: ScriptFlags, read_only: bool) -> Result<(), C
         ));
     }
     if !flags.has(ScriptFlags::ALLOW_STALE)
-        && !core.config.yes(Name::ReplicaServeStaleData)
-        && core.replication.is_stale()
+        && crate::replication::receive::room::refuses_stale_reads(core)
     {
         return Err(CommandError::new(
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",

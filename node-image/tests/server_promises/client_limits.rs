@@ -110,3 +110,87 @@ fn a_bound_that_nobody_fits_into_locks_nobody_out() {
     assert_eq!(client.ask("GET k"), value);
     assert_eq!(node.client().ask("CONFIG SET maxmemory-clients 0"), "OK");
 }
+
+/// A cache that is nearly full: less is free than `maxmemory-clients` allows.
+fn nearly_full_cache() -> (Node, Client) {
+    let node = Node::start(&["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"]);
+    let (mut client, value) = (node.client(), "x".repeat(50_000));
+    assert_eq!(client.ask("CONFIG SET maxmemory-clients 10%"), "OK");
+    for n in 0.. {
+        if info(&mut client, "used_memory").parse::<usize>().unwrap() > (20 << 20) - 400_000 {
+            break;
+        }
+        client.call(&["SET", &format!("k{n}"), &value]);
+    }
+    (node, client)
+}
+
+#[test]
+fn slow_subscribers_and_tracking_clients_are_disconnected_before_any_key_is_evicted() {
+    let (node, mut client) = nearly_full_cache();
+    let long = "n".repeat(20_000);
+    let cases: [(&str, &[&str]); 3] = [
+        ("SUBSCRIBE news", &["PUBLISH", "news", &long]),
+        ("PSUBSCRIBE n*", &["PUBLISH", "news", &long]),
+        ("CLIENT TRACKING ON BCAST", &["INCR", &long]),
+    ];
+    for (done, (listen, write)) in cases.into_iter().enumerate() {
+        let mut slow = node.client();
+        slow.ask("HELLO 3");
+        slow.ask(listen);
+        let gone = (done + 1).to_string();
+        let is_gone = (0..200).any(|_| {
+            (0..20).for_each(|_| drop(client.call(write)));
+            info(&mut client, "evicted_clients") == gone
+        });
+        assert!(is_gone, "{listen}");
+        assert_eq!(info(&mut client, "evicted_keys"), "0", "{listen}");
+    }
+}
+
+#[test]
+fn one_script_cannot_queue_more_for_subscribers_than_clients_may_cost() {
+    let (node, mut client) = nearly_full_cache();
+    let mut subscribers: Vec<Client> = (0..10).map(|_| node.client()).collect();
+    subscribers.iter_mut().for_each(|subscriber| drop(subscriber.ask("SUBSCRIBE news")));
+    let before = node.status("VmHWM:");
+    let script = "for i = 1, 200 do redis.call('PUBLISH', 'news', ARGV[1]) end";
+    client.call(&["EVAL", script, "0", &"n".repeat(50_000)]);
+    let grown_kb = node.status("VmHWM:") - before;
+    assert!(grown_kb < 50_000, "{grown_kb} kB of 100 MB of messages");
+    assert_eq!(info(&mut client, "evicted_clients"), "10");
+}
+
+#[test]
+fn a_transaction_obeys_the_query_buffer_limit() {
+    let node = Node::start(&["--client-query-buffer-limit", "1mb"]);
+    let (mut admin, line) = (node.client(), format!("SET k {}", "x".repeat(100_000)));
+    let mut client = node.client();
+    // Only what is queued at one time counts.
+    for _ in 0..3 {
+        client.ask("MULTI");
+        (0..8).for_each(|_| assert_eq!(client.ask(&line), "QUEUED"));
+        assert!(client.ask("EXEC").starts_with("[OK"));
+    }
+    admin.ask("DEL k");
+    client.ask("MULTI");
+    let queued = (0..100).take_while(|_| client.try_ask(&line).is_some()).count();
+    assert!((8..=10).contains(&queued), "{queued}");
+    // Short commands cost far more in the queue than on the wire.
+    let mut client = node.client();
+    client.send_raw(format!("MULTI\r\n{}", "GET k\r\n".repeat(20_000)).as_bytes());
+    assert!(std::iter::from_fn(|| client.try_receive()).count() < 20_000);
+    assert_eq!(info(&mut admin, "client_query_buffer_limit_disconnections"), "2");
+    assert_eq!(admin.ask("EXISTS k"), "0");
+}
+
+#[test]
+fn the_tracking_table_gets_no_more_than_clients_may_cost() {
+    let node = Node::start(&["--maxmemory-clients", "200000"]);
+    let (mut admin, mut reader) = (node.client(), node.client());
+    reader.ask("CLIENT TRACKING ON");
+    (0..2000).for_each(|n| assert_eq!(reader.ask(&format!("GET absent-{n}")), "nil"));
+    let mut number = |field: &str| info(&mut admin, field).parse::<usize>().unwrap();
+    eventually("it has shrunk", || number("tracking_total_keys") < 1000);
+    assert!(number("tracking_total_keys") > 100);
+}

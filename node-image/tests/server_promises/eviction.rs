@@ -1,5 +1,8 @@
 //! What goes when memory is short, who is told of it, and who is refused.
 
+mod container;
+mod shapes;
+
 use holdfast_wire::resp::value::Value;
 
 use crate::harness::{Client, Node, eventually, info, text};

@@ -84,7 +84,8 @@ fn limits(core: &Core, usage: &Usage, resident: usize, out: &mut String) {
          mem_clients_normal:{}\r\nmem_cluster_links:{}\r\nmem_aof_buffer:{}\r\n\
          mem_allocator:mimalloc\r\n\
          lazyfree_pending_objects:{}\r\nlazyfreed_objects:{}\r\n\
-         holdfast_lazyfree_pending_bytes:{}\r\nholdfast_tracking_bytes:{}\r\n",
+         holdfast_lazyfree_pending_bytes:{}\r\nholdfast_tracking_bytes:{}\r\n\
+         holdfast_memory_limit:{}\r\nholdfast_maxmemory_reduction:{}\r\n",
         human(limit as u64),
         core.config.text(Name::MaxmemoryPolicy),
         resident as f64 / used.max(1) as f64,
@@ -100,5 +101,7 @@ fn limits(core: &Core, usage: &Usage, resident: usize, out: &mut String) {
         core.store.freed_later(),
         usage.buried,
         usage.tracking,
+        core.memory.resident.limit().unwrap_or(0),
+        core.memory.resident.reduction(),
     );
 }

@@ -1,0 +1,94 @@
+//! A node whose `maxmemory` is three quarters of its memory limit stays below that limit.
+
+use super::number;
+use super::shapes::{
+    HASHES_WITH_FIELD_TTL, STREAMS_WITH_GROUP, STRINGS_100_KB, Shape, Writer, peak_bytes,
+};
+use crate::harness::{Client, Node, eventually, info};
+
+const LIMIT_BYTES: u64 = 64 << 20;
+
+fn limited(policy: &str) -> Node {
+    let limit = LIMIT_BYTES.to_string();
+    let limits = ["--holdfast-memory-limit", &limit, "--maxmemory", "48mb"];
+    let others = ["--maxmemory-policy", policy, "--save", "", "--rdbcompression", "no"];
+    Node::start(&[&limits[..], &others].concat())
+}
+
+fn assert_within_limit(node: &Node, when: &str) {
+    let peak = peak_bytes(node);
+    println!("{when}: {} MB", peak >> 20);
+    assert!(peak < LIMIT_BYTES, "{when}: {peak} bytes were resident");
+}
+
+fn write(client: &mut Client, shape: Shape, items: u64) {
+    let mut writer = Writer::new(shape);
+    while writer.items() < items {
+        writer.write_some(client);
+    }
+}
+
+#[test]
+fn a_cache_whose_values_change_their_size_stays_within_the_limit() {
+    let node = limited("allkeys-random");
+    let mut client = node.client();
+    write(&mut client, STRINGS_100_KB, 600);
+    write(&mut client, STREAMS_WITH_GROUP, 25_000);
+    assert_within_limit(&node, "small values replace large ones");
+    write(&mut client, STRINGS_100_KB, 1000);
+    assert_within_limit(&node, "large values replace small ones");
+    assert!(number(&mut client, "used_memory_dataset") > 10 << 20, "it is still a cache");
+}
+
+#[test]
+fn gaps_that_new_values_cannot_use_refuse_writes_before_the_limit() {
+    let node = limited("noeviction");
+    let mut client = node.client();
+    let mut small = Writer::new(|n, _| format!("SET k{n} #2000"));
+    small.fill(&mut client);
+    write(&mut client, |n, _| format!("DEL k{} k{} k{}", 4 * n, 4 * n + 1, 4 * n + 2), 6000);
+    Writer::new(STRINGS_100_KB).fill(&mut client);
+    assert_within_limit(&node, "gaps");
+    assert!(number(&mut client, "holdfast_maxmemory_reduction") > 0);
+    assert_eq!(client.ask("FLUSHALL"), "OK");
+    eventually("maxmemory is whole", || number(&mut client, "holdfast_maxmemory_reduction") == 0);
+    // Freed pages of another size class are returned in time.
+    let mut large = Writer::new(STRINGS_100_KB);
+    large.fill(&mut client);
+    assert!(large.items() > 350, "{}", large.items());
+    assert_within_limit(&node, "refilled");
+}
+
+#[test]
+fn a_full_replica_takes_a_full_sync_from_a_full_primary_that_is_being_written() {
+    let (primary, replica) = (limited("allkeys-lru"), limited("noeviction"));
+    let (mut client, mut other) = (primary.client(), replica.client());
+    Writer::new(|n, _| format!("SET old{n} #5000")).fill(&mut other);
+    write(&mut client, HASHES_WITH_FIELD_TTL, 5000);
+    write(&mut client, STRINGS_100_KB, 450);
+    assert_eq!(other.ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)), "OK");
+    eventually("the sync begins", || number(&mut client, "sync_full") > 0);
+    write(&mut client, STRINGS_100_KB, 600);
+    eventually("it is in sync", || {
+        // It answers from its old data or refuses; it never pretends that keys are absent.
+        let (size, link) = (other.ask("DBSIZE"), info(&mut other, "master_link_status"));
+        assert_ne!(size, "0");
+        link == "up" && size == client.ask("DBSIZE") && other.ask("EXISTS old0") == "0"
+    });
+    assert_within_limit(&primary, "primary");
+    assert_within_limit(&replica, "replica");
+}
+
+#[test]
+fn a_replica_that_reads_nothing_is_disconnected_before_the_limit() {
+    let node = limited("noeviction");
+    let (mut client, mut replica) = (node.client(), node.client());
+    replica.send_raw(b"SYNC\r\n");
+    eventually("it is online", || client.ask("INFO replication").contains("state=online"));
+    for _ in 0..3 {
+        write(&mut client, STRINGS_100_KB, 350);
+    }
+    assert_within_limit(&node, "stalled replica");
+    assert_eq!(number(&mut client, "connected_slaves"), 0);
+    assert_eq!(client.ask("DBSIZE"), "350");
+}
