@@ -42,7 +42,40 @@ const IDLE_MS: i64 = 2000;
 const CLIENT_BYTES_MIN: usize = 128 * 1024;
 
 /// What a key that is watched costs beside its bytes, in the client and in the table.
-const WATCHED_KEY_BYTES: usize = 128;
+const WATCHED_KEY_BYTES: usize = 160;
+
+/// The keys that a client watches, each with its database, and what they cost.
+#[derive(Debug, Default, Clone)]
+pub struct Watching {
+    keys: Vec<(usize, Vec<u8>)>,
+    bytes: usize,
+}
+
+impl Watching {
+    /// Adds a key. Its name is kept twice: here and in the table.
+    pub fn push(&mut self, watched: (usize, Vec<u8>)) {
+        self.bytes += WATCHED_KEY_BYTES + 2 * heap::block(watched.1.len());
+        self.keys.push(watched);
+    }
+}
+
+impl std::ops::Deref for Watching {
+    type Target = [(usize, Vec<u8>)];
+
+    fn deref(&self) -> &Self::Target {
+        &self.keys
+    }
+}
+
+#[allow(clippy::into_iter_without_iter, reason = "`iter` is the slice's")]
+impl<'a> IntoIterator for &'a Watching {
+    type Item = &'a (usize, Vec<u8>);
+    type IntoIter = std::slice::Iter<'a, (usize, Vec<u8>)>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.keys.iter()
+    }
+}
 
 /// What a blocked client costs in the table of waiters, for each of its keys.
 const AWAITED_KEY_BYTES: usize = 320;
@@ -87,7 +120,6 @@ impl Client {
 
     /// All that the connection costs.
     pub fn memory_bytes(&self) -> usize {
-        let watching = self.watching.len() * WATCHED_KEY_BYTES;
         let prefixes = self.tracking.as_deref().map_or(0, |tracking| {
             tracking.prefixes.iter().map(|prefix| 2 * (prefix.len() + size_of::<Vec<u8>>())).sum()
         });
@@ -98,7 +130,7 @@ impl Client {
             + self.parser.held_bytes()
             + self.output.held_bytes()
             + self.multi_bytes()
-            + watching
+            + self.watching.bytes
             + self.subscriptions.bytes()
             + prefixes
             + self.blocked.as_deref().map_or(0, blocked_bytes)

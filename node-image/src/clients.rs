@@ -12,6 +12,7 @@ use holdfast_wire::resp::Protocol;
 use holdfast_wire::resp::request::Parser;
 
 use crate::acl::{self, User};
+use crate::client_memory::Watching;
 use crate::commands::{Block, Command, Flags};
 use crate::output::Output;
 use crate::pubsub::Subscriptions;
@@ -158,7 +159,7 @@ pub struct Client {
     /// The transaction being put together.
     pub multi: Option<Multi>,
     /// WATCHed keys.
-    pub watching: Vec<(usize, Vec<u8>)>,
+    pub watching: Watching,
     /// A watched key was touched: EXEC gives nothing.
     pub watch_failed: bool,
     /// How it tracks what it reads.
@@ -249,7 +250,7 @@ impl Client {
             parser: Parser::new(),
             output: Output::default(),
             multi: None,
-            watching: Vec::new(),
+            watching: Watching::default(),
             watch_failed: false,
             tracking: None,
             subscriptions: Subscriptions::default(),

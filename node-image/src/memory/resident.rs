@@ -2,7 +2,7 @@
 //!
 //! `maxmemory` bounds what is allocated. The kernel enforces its limit on what is resident, which
 //! also includes freed pages, gaps in partly used pages, and buffers that are not counted. So the
-//! resident set is sampled whenever a 128th of `maxmemory` has been written, and ten times a second:
+//! resident set is sampled whenever a 128th of `maxmemory` has been written, and every 100 ms:
 //!
 //! ```text
 //!   above 17/16 of maxmemory   free pages are returned in the background

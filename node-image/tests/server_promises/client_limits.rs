@@ -185,6 +185,17 @@ fn a_transaction_obeys_the_query_buffer_limit() {
 }
 
 #[test]
+fn the_names_of_watched_and_awaited_keys_count() {
+    let node = Node::start(&["--maxmemory-clients", "1mb"]);
+    let (mut admin, mut watcher, mut waiter) = (node.client(), node.client(), node.client());
+    let long = "k".repeat(10_000);
+    assert!((0..200).any(|n| watcher.try_ask(&format!("WATCH {long}{n}")).is_none()));
+    let keys: Vec<String> = (0..5000).map(|n| format!("k{n}")).collect();
+    assert_eq!(waiter.try_ask(&format!("BLPOP {} 0", keys.join(" "))), None);
+    assert_eq!(info(&mut admin, "evicted_clients"), "2");
+}
+
+#[test]
 fn the_tracking_table_gets_no_more_than_clients_may_cost() {
     let node = Node::start(&["--maxmemory-clients", "200000"]);
     let (mut admin, mut reader) = (node.client(), node.client());
