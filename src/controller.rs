@@ -8,9 +8,11 @@
 mod allocator;
 mod check;
 mod clusters;
+mod connections;
 mod lease;
 
 pub use check::{CheckError, check};
+pub use connections::client;
 pub use lease::{Leadership, LeaseError, LeaseSettings, acquire};
 
 use std::net::SocketAddr;

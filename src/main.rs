@@ -121,8 +121,9 @@ fn block_on(work: impl Future<Output = Result<(), String>>) -> Result<(), String
 
 async fn connect(args: RunArgs) -> Result<(kube::Client, Options), String> {
     log::start(args.log_format, &args.log_level)?;
-    let client = kube::Client::try_default()
-        .await
+    let config = kube::Config::infer().await.map_err(kube::Error::InferConfig);
+    let client = config
+        .and_then(controller::client)
         .map_err(|e| format!("failed to find the Kubernetes API: {e}"))?;
     let options = options(args, client.default_namespace())?;
     Ok((client, options))

@@ -246,8 +246,11 @@ impl Leadership {
 
     /// Renews until it is lost, and tells why.
     pub async fn keep(&self) -> LeaseError {
+        let mut last_attempt = Instant::now();
         loop {
-            tokio::time::sleep(self.settings.retry_period).await;
+            // An attempt that timed out has waited long enough: the next gets a new connection.
+            tokio::time::sleep_until(last_attempt + self.settings.retry_period).await;
+            last_attempt = Instant::now();
             let Err(e) = self.renew().await else { continue };
             if matches!(e, LeaseError::Lost { .. }) || !self.is_valid() {
                 return e;

@@ -197,6 +197,14 @@ pub struct Shelves {
 /// Objects in one answer to a list: they are all in memory at once, whole.
 const LIST_PAGE: u32 = 25;
 
+/// Seconds after which the API server ends a watch, which then resumes where it was. On a quiet
+/// cluster that end is the only sign that the connection is alive.
+pub(crate) const WATCH_SECONDS: u32 = 20;
+
+fn watch_config() -> watcher::Config {
+    watcher::Config::default().page_size(LIST_PAGE).timeout(WATCH_SECONDS)
+}
+
 /// Pods that are gone and still remembered, per cluster.
 const ENDED_PODS_MAX: usize = 64;
 
@@ -340,7 +348,7 @@ impl Watching<'_> {
     {
         let (complete, is_complete) = watch::channel(false);
         let (shelves, wake) = (Arc::clone(self.shelves), self.wake.clone());
-        let config = watcher::Config::default().page_size(LIST_PAGE).labels(LABEL_CLUSTER);
+        let config = watch_config().labels(LABEL_CLUSTER);
         let api = self.api::<K>();
         let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
@@ -383,8 +391,7 @@ impl Watching<'_> {
         };
         let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
-            let config = watcher::Config::default().page_size(LIST_PAGE);
-            let mut events = watch_stream(api, config).default_backoff().boxed();
+            let mut events = watch_stream(api, watch_config()).default_backoff().boxed();
             while let Some(event) = events.next().await {
                 let event = match event {
                     Ok(event) => event,

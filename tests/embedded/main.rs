@@ -7,10 +7,12 @@
 mod failing_api;
 mod made_anew;
 mod operator;
+mod silent_api;
 mod sizes;
 mod stand_ins;
 mod two_leaders;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast::local::api::Api;
@@ -37,6 +39,10 @@ async fn kubernetes(home: &tempfile::TempDir) -> (Folder, Kubernetes) {
 
 fn clusters() -> TypeId {
     TypeId::new("holdfast.dev", "redisclusters")
+}
+
+fn all(api: &Api, kind: &TypeId) -> Vec<Arc<Value>> {
+    api.read(|store| store.all(kind).cloned().collect())
 }
 
 fn wish(api: &Api, name: &str, spec: Value) {

@@ -3,6 +3,7 @@
 //! The Lease passes untouched and uncounted. Not known here: what the operator is asked for.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -58,6 +59,22 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
+    /// Serves on loopback, at the address that it returns.
+    pub(crate) async fn listen(self: Arc<Self>, api: kube::Client) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                socket.set_nodelay(true).unwrap();
+                let (relay, api) = (Arc::clone(&self), api.clone());
+                let pass = move |request| Arc::clone(&relay).pass(api.clone(), request);
+                let pass = hyper::service::service_fn(pass);
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), pass));
+            }
+        });
+        address
+    }
+
     async fn pass(self: Arc<Self>, api: kube::Client, request: Request<Incoming>) -> Answer {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(|_| "the operator is gone")?.to_bytes();
@@ -119,8 +136,12 @@ pub(crate) struct Operator {
 impl Operator {
     /// Starts it; its kubeconfig goes into `folder`.
     pub(crate) async fn start(api: kube::Client, relay: &Arc<Relay>, folder: &Path) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server = format!("http://{}", listener.local_addr().unwrap());
+        Self::start_at(Arc::clone(relay).listen(api).await, folder)
+    }
+
+    /// The same, with whatever listens at this address as its API server.
+    pub(crate) fn start_at(address: SocketAddr, folder: &Path) -> Self {
+        let server = format!("http://{address}");
         let kubeconfig = json!({
             "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": server}}],
@@ -128,16 +149,6 @@ impl Operator {
         });
         let file = folder.join("relay");
         std::fs::write(&file, kubeconfig.to_string()).unwrap();
-        let relay = Arc::clone(relay);
-        tokio::spawn(async move {
-            while let Ok((socket, _)) = listener.accept().await {
-                socket.set_nodelay(true).unwrap();
-                let (relay, api) = (Arc::clone(&relay), api.clone());
-                let pass = move |request| Arc::clone(&relay).pass(api.clone(), request);
-                let pass = hyper::service::service_fn(pass);
-                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), pass));
-            }
-        });
         let mut command = Command::new(shipped().unwrap_or_else(|| crate::HOLDFAST.into()));
         command
             .args(["run", "--http-address=127.0.0.1:0", "--log-level=holdfast=error"])

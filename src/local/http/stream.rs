@@ -25,7 +25,8 @@ use super::media::Shape;
 use super::route::Query;
 use crate::local::api::{Api, now_ms};
 
-const BOOKMARK_PERIOD: Duration = Duration::from_secs(30);
+/// Shorter than the operator's watches, or their versions would grow too old to resume from.
+const BOOKMARK_PERIOD: Duration = Duration::from_secs(15);
 const LONGEST: Duration = Duration::from_hours(1);
 
 /// One client's watch.
