@@ -4,33 +4,36 @@
 //! name: at once while something is missing, otherwise once a minute.
 //! Not known here: who uses a password.
 
+mod certificate;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use ::kube::Api;
 use futures::future::join_all;
-use holdfast_wire::state::CertificateState;
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use x509_parser::pem::Pem;
 
+use self::certificate::Bundle;
 use super::kube::{SECRET_DEADLINE, secret_fact, within};
 use super::watch::ClusterKey;
 use super::{Memory, ObserveError};
 use crate::api::{RedisCluster, RedisClusterSpec, SecretKey};
-use crate::observed::{CertificateFact, Observed, PasswordDigest};
+use crate::observed::{CertificateFact, Observed, PasswordDigest, PodFact};
 use crate::resources::users_name;
 use crate::world::World;
 
 /// Time after which a Secret is read again.
 const AGE_MAX: Duration = Duration::from_mins(1);
 
+/// The same for the TLS Secret while pods may be replaced or added: they mount it as it is then.
+const AGE_MAX_BEFORE_NEW_PODS: Duration = Duration::from_secs(1);
+
 /// What is remembered of a Secret.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) struct SecretFacts {
     digests: BTreeMap<String, PasswordDigest>,
-    certificate: Option<CertificateFact>,
+    certificate: Result<Bundle, String>,
 }
 
 impl SecretFacts {
@@ -38,7 +41,7 @@ impl SecretFacts {
         // An empty password is a mistake, not a password.
         let data = secret.data.iter().flatten().filter(|(_, value)| !bare(&value.0).is_empty());
         let digests = data.map(|(key, value)| (key.clone(), digest(&value.0))).collect();
-        let certificate = secret.data.as_ref().map(certificate);
+        let certificate = Bundle::read(secret.data.as_ref().unwrap_or(&BTreeMap::new()));
         Self { digests, certificate }
     }
 }
@@ -62,7 +65,9 @@ pub(super) async fn observe(
     names.extend(tls_secret.as_deref());
     // What cannot be a name names nothing, and must not keep the operator from everything else.
     names.retain(|name| is_name(name));
-    let due = names.iter().filter(|name| !memory.knows_reference(name, AGE_MAX));
+    let urgent = tls_secret.as_deref().filter(|_| may_get_new_pods(object, observed));
+    let age_max = |name| if urgent == Some(name) { AGE_MAX_BEFORE_NEW_PODS } else { AGE_MAX };
+    let due = names.iter().filter(|name| !memory.knows_reference(name, age_max(**name)));
     for answer in join_all(due.map(|name| read((*name).to_owned()))).await {
         let (name, secret) = answer?;
         memory.keep_reference(name, secret.as_ref().map(SecretFacts::of));
@@ -73,10 +78,7 @@ pub(super) async fn observe(
             observed.passwords.insert(reference.clone(), digest.clone());
         }
     }
-    observed.certificate = tls_secret.map(|name| {
-        let facts = memory.reference(&name).and_then(|facts| facts.certificate.clone());
-        facts.unwrap_or_else(|| unusable(format!("there is no Secret {name}")))
-    });
+    observed.certificate = certificate(key, &object.spec, memory, observed);
     let name = users_name(&key.name);
     if !memory.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
@@ -85,6 +87,30 @@ pub(super) async fn observe(
     }
     observed.objects.extend(memory.users().cloned());
     Ok(())
+}
+
+/// The spec has changed, or a rolling update has pods left to replace.
+fn may_get_new_pods(object: &RedisCluster, observed: &Observed) -> bool {
+    let reported = object.status.as_ref().map(|status| status.observed_generation);
+    let is_outdated = |pod: &PodFact| {
+        observed
+            .stateful_sets
+            .iter()
+            .any(|set| set.shard == pod.shard && set.revision != pod.revision)
+    };
+    reported != object.metadata.generation || observed.pods.iter().any(is_outdated)
+}
+
+/// What [`observe`] has read of the TLS Secret, compared with the nodes' answers.
+pub(super) fn certificate(
+    key: &ClusterKey,
+    spec: &RedisClusterSpec,
+    memory: &Memory,
+    observed: &Observed,
+) -> Option<CertificateFact> {
+    let tls = spec.tls.as_ref()?;
+    let secret = memory.reference(&tls.secret(&key.name)).map(|facts| &facts.certificate);
+    Some(certificate::judge(secret, key, (spec, tls), observed))
 }
 
 /// Every password that a wish refers to.
@@ -113,31 +139,10 @@ pub(super) fn digest(password: &[u8]) -> PasswordDigest {
     })
 }
 
-fn unusable(why: String) -> CertificateFact {
-    CertificateFact::Unusable { why }
-}
-
-/// Looks at the first certificate of `tls.crt`: that of the nodes.
-fn certificate(data: &BTreeMap<String, ByteString>) -> CertificateFact {
-    let missing = ["tls.crt", "tls.key", "ca.crt"].into_iter().find(|key| !data.contains_key(*key));
-    if let Some(key) = missing {
-        return unusable(format!("the Secret has no {key}"));
-    }
-    let text = data.get("tls.crt").map(|value| value.0.as_slice()).unwrap_or_default();
-    let Some(Ok(pem)) = Pem::iter_from_buffer(text).next() else {
-        return unusable("tls.crt holds no certificate in PEM".to_owned());
-    };
-    match pem.parse_x509() {
-        Ok(found) => CertificateFact::Readable(CertificateState {
-            serial: format!("{:x}", found.tbs_certificate.serial),
-            not_after_ms: found.validity().not_after.timestamp().saturating_mul(1000),
-        }),
-        Err(error) => unusable(format!("tls.crt cannot be read: {error}")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::ByteString;
+
     use super::*;
 
     fn secret(entries: &[(&str, &str)]) -> Secret {
@@ -154,19 +159,5 @@ mod tests {
         assert_eq!(facts.digests.get("a").map(String::as_str), Some(digest));
         assert_eq!(facts.digests.get("b"), facts.digests.get("a"));
         assert_eq!(facts.digests.get("c"), None);
-    }
-
-    #[test]
-    fn a_certificate_is_read_and_what_is_none_is_told() {
-        let key = rcgen::generate_simple_self_signed(vec!["cache.shop.svc".to_owned()]).unwrap();
-        let (pem, private) = (key.cert.pem(), key.signing_key.serialize_pem());
-        let of = |entries: &[(&str, &str)]| SecretFacts::of(&secret(entries)).certificate.unwrap();
-        let good = of(&[("tls.crt", &pem), ("tls.key", &private), ("ca.crt", &pem)]);
-        let CertificateFact::Readable(read) = good else { panic!("{good:?}") };
-        assert!(!read.serial.is_empty() && read.not_after_ms > 0);
-        let without = of(&[("tls.crt", &pem), ("tls.key", &private)]);
-        assert_eq!(without, unusable("the Secret has no ca.crt".to_owned()));
-        let nonsense = of(&[("tls.crt", "x"), ("tls.key", &private), ("ca.crt", &pem)]);
-        assert!(matches!(nonsense, CertificateFact::Unusable { .. }));
     }
 }

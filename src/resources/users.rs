@@ -34,8 +34,10 @@ pub fn users_text(
     for user in &cluster.users {
         let _ = write!(lines, "user {} on", user.name);
         for reference in &user.password_secret_refs {
-            let digest = passwords.get(reference).ok_or_else(|| reference.clone())?;
-            let _ = write!(lines, " #{digest}");
+            let digests = passwords.get(reference).ok_or_else(|| reference.clone())?;
+            for digest in digests.split(' ') {
+                let _ = write!(lines, " #{digest}");
+            }
         }
         let _ = writeln!(lines, " {}", user.rules.trim());
     }

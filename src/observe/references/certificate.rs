@@ -1,0 +1,91 @@
+//! Whether a new pod could use the TLS Secret and join the nodes that run.
+//!
+//! The checks are those of the node (`holdfast-pki`). The private key is checked when the Secret
+//! is read and is not kept; everything that depends on the time, the spec or the nodes is checked
+//! at each observation. Not known here: when the Secret is read, and what waits for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_pki::{Chain, Defect, RootCertStore, UnixTime, roots_from_pem};
+use k8s_openapi::ByteString;
+
+use crate::api::{RedisClusterSpec, Tls};
+use crate::observe::watch::ClusterKey;
+use crate::observed::{CertificateFact, Observed};
+use crate::resources::{nodes_name, pod_name};
+
+/// Tolerance for a certificate that was just issued by a machine whose clock is ahead.
+const CLOCK_SKEW: Duration = Duration::from_secs(5);
+
+/// The public parts of a TLS Secret whose key matches its certificate.
+#[derive(Clone, Debug)]
+pub(super) struct Bundle {
+    chain: Chain,
+    roots: Arc<RootCertStore>,
+}
+
+impl Bundle {
+    /// The error says what is wrong and how to fix it.
+    pub(super) fn read(data: &BTreeMap<String, ByteString>) -> Result<Self, String> {
+        let entry = |key: &str| {
+            let missing = || format!("it has no {key}; it needs tls.crt, tls.key and ca.crt");
+            data.get(key).map(|value| value.0.as_slice()).ok_or_else(missing)
+        };
+        let within = |key: &'static str| move |defect: Defect| format!("{key}: {defect}");
+        let chain = Chain::from_pem(entry("tls.crt")?).map_err(within("tls.crt"))?;
+        chain.check_key(entry("tls.key")?).map_err(within("tls.key"))?;
+        let roots = roots_from_pem(entry("ca.crt")?).map_err(within("ca.crt"))?;
+        Ok(Self { chain, roots: Arc::new(roots) })
+    }
+
+    fn verify(&self, bus: bool, hostnames: &[String], now: UnixTime) -> Result<(), Defect> {
+        self.chain.check_for_clients(now)?;
+        if bus {
+            self.chain.verify_as_server(&self.roots, now)?;
+            self.chain.verify_as_client(&self.roots, now)?;
+            hostnames.iter().try_for_each(|hostname| self.chain.verify_name(hostname))?;
+        }
+        Ok(())
+    }
+}
+
+/// Judges the Secret of `tls`, which is `None` when it does not exist. `observed` must already have
+/// the nodes' answers.
+pub(super) fn judge(
+    secret: Option<&Result<Bundle, String>>,
+    key: &ClusterKey,
+    (spec, tls): (&RedisClusterSpec, &Tls),
+    observed: &Observed,
+) -> CertificateFact {
+    let name = tls.secret(&key.name);
+    let unusable = |why: &str| CertificateFact::Unusable { why: format!("Secret {name}: {why}") };
+    let bundle = match secret {
+        None => return CertificateFact::Unusable { why: format!("there is no Secret {name}") },
+        Some(Err(why)) => return unusable(why),
+        Some(Ok(bundle)) => bundle,
+    };
+    let now = UnixTime::since_unix_epoch(Duration::from_millis(observed.at_ms as u64) + CLOCK_SKEW);
+    let verdict = bundle.verify(tls.bus, &hostnames(key, spec), now);
+    match verdict.and_then(|()| bundle.chain.describe()) {
+        Ok(state) => CertificateFact::Readable(state),
+        Err(defect) => unusable(&format!("tls.crt: {defect}")),
+    }
+}
+
+/// The hostnames that the pods of this spec announce.
+fn hostnames(key: &ClusterKey, spec: &RedisClusterSpec) -> Vec<String> {
+    // The spec has not been validated yet.
+    const PODS_MAX: usize = 4096;
+    let (service, domain) = (nodes_name(&key.name), spec.networking.domain());
+    let ordinals = 0..=u16::from(spec.replicas_per_shard);
+    let pods = (0..spec.shards)
+        .flat_map(|shard| ordinals.clone().map(move |ordinal| pod_name(&key.name, shard, ordinal)));
+    pods.take(PODS_MAX)
+        .map(|pod| format!("{pod}.{service}.{}.svc.{domain}", key.namespace))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;
