@@ -1,7 +1,5 @@
 //! A PSYNC client that is no member of the shard changes none of the safeguards of a slot move.
 
-use std::time::Duration;
-
 use crate::handover::{EXTRA, job, order, wait_job};
 use crate::nodes::{Cluster, Server, until};
 
@@ -28,6 +26,13 @@ fn wait_known_as_replica(nodes: &[Server], primary: &Server) {
     });
 }
 
+/// How often a node has run a command.
+fn calls(node: &Server, command: &str) -> u64 {
+    let stats = node.ask("INFO commandstats");
+    let rest = stats.split_once(&format!("cmdstat_{command}:calls="));
+    rest.map_or(0, |(_, rest)| rest.split(',').next().unwrap().parse().unwrap())
+}
+
 /// Stops the replica of the source or of the target, beside which an outsider keeps up.
 fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
     let cluster = Cluster::create(3, 1, &[EXTRA, SETTINGS].concat());
@@ -39,8 +44,17 @@ fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
     replica.signal("STOP");
     assert_eq!(primary.ask(&format!("SET {own_key} 1")), "OK");
     assert_eq!(primary.ask("WAIT 1 4000"), "1", "WAIT counts the outsider, as in Redis");
+    let notices = calls(&outsider, "replconf");
     order(&cluster, 0, 2);
-    std::thread::sleep(Duration::from_secs(2));
+    until("the job has waited for the replica once in vain", || {
+        // The source repeats its notice; the target is asked how its replicas stand.
+        let has_waited = match side {
+            0 => calls(&outsider, "replconf") >= notices + 2,
+            _ => calls(primary, "holdfast|replicas") > 0,
+        };
+        assert!(!cluster.nodes[0].log().contains("the slots change hands"));
+        has_waited.then_some(())
+    });
     assert_eq!(job(&cluster, 0).0, "running");
     replica.signal("CONT");
     wait_job(&cluster, 0);

@@ -1,6 +1,8 @@
 //! Function libraries reach a shard before it serves the slots that MIGRATESLOTS brings.
 
-use crate::client::text;
+use std::time::Duration;
+
+use crate::client::{Connection, text};
 use crate::handover::{EXTRA, job, order, wait_job};
 use crate::nodes::{Cluster, Server, until};
 
@@ -69,6 +71,26 @@ fn libraries_that_change_during_a_move_reach_the_target_and_its_replica() {
     let expected = ["new", "-ERR Function not found", "target", "new"];
     assert_eq!(answers(target), expected);
     until("the replica has them", || (answers(replica) == expected).then_some(()));
+}
+
+#[test]
+fn a_change_of_libraries_waits_while_the_slots_are_closed() {
+    let cluster = Cluster::create(3, 0, EXTRA);
+    let source = &cluster.nodes[0];
+    load(source, "library", "function", "source");
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 2"), "OK");
+    order(&cluster, 0, 2);
+    // A slow target reopens the slots for a moment, and lets the command through.
+    let mut waiting = until("the command waits", || {
+        let mut client = Connection::open_for(source.port, Duration::from_millis(500)).unwrap();
+        let has_timed_out = client.text("FUNCTION DELETE other").starts_with('!');
+        let is_blocked = source.ask("INFO clients").contains("blocked_clients:1");
+        (has_timed_out && is_blocked).then_some(client)
+    });
+    assert_eq!(call(source, "function"), "source");
+    assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
+    wait_job(&cluster, 0);
+    assert_eq!(waiting.next(), "-ERR Library not found");
 }
 
 #[test]
