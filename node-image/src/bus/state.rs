@@ -147,6 +147,7 @@ impl Bus {
             state.password_digest = crate::acl::hash(config.text(Name::Requirepass).as_bytes());
         }
         state.certificate = shared.tls.contexts().and_then(|contexts| contexts.shown.clone());
+        state.trust = shared.tls.contexts().and_then(|contexts| contexts.trust.clone());
         state.certificate_fault = shared.tls.fault();
         state.migrations = self.jobs.states();
         state.open_slots = crate::migration::open_slots::state(shared);

@@ -152,7 +152,7 @@ fn a_node_of_another_authority_gets_no_word_in() {
 fn a_node_tells_which_certificate_it_shows_and_why_not_that_of_its_files() {
     let SecuredCluster { cluster, folder } = create(3, 0);
     let state = || cluster.nodes[0].state();
-    let first = state().certificate.unwrap();
+    let (first, first_trust) = (state().certificate.unwrap(), state().trust.unwrap());
     std::fs::write(folder.join("key"), "no key at all").unwrap();
     until("it tells of the key", || {
         state().certificate_fault.contains("tls-key-file").then_some(())
@@ -163,5 +163,6 @@ fn a_node_tells_which_certificate_it_shows_and_why_not_that_of_its_files() {
         let now = state();
         (now.certificate_fault.is_empty() && now.certificate? != first).then_some(())
     });
+    assert!(state().trust.unwrap().conflicts_with(&first_trust), "it has another CA now");
     std::fs::remove_dir_all(folder).unwrap();
 }

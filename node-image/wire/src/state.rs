@@ -7,6 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::trust::TrustState;
+
 /// The revision of a file that the operator renders and nodes follow: what its line
 /// `# revision NAME` names; empty without one.
 pub fn revision_of(text: &str) -> &str {
@@ -89,8 +91,11 @@ pub struct NodeState {
     pub password_digest: String,
     /// The certificate that it shows; none without TLS.
     pub certificate: Option<CertificateState>,
-    /// Why it shows another one than its files have; empty when it does not.
+    /// What is wrong with its certificate files; empty when nothing is.
     pub certificate_fault: String,
+    /// The CAs of its TLS connections with other nodes; absent without those, and from older nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trust: Option<TrustState>,
     /// Migrations that this node runs or receives.
     pub migrations: Vec<MigrationState>,
     /// What a key-by-key reshard has left here. None while the node starts, and from nodes that do
