@@ -42,6 +42,12 @@ pub const ANNOTATION_CHOSEN: &str = "holdfast.dev/chosen-primaries";
 /// Annotation of a cluster that asks for an even share of slots for every shard, whatever
 /// `rebalance` says; it is taken off when every shard has it.
 pub const ANNOTATION_REBALANCE: &str = "holdfast.dev/rebalance";
+/// Annotation of a cluster with a size, such as `256Mi`, down to which `maxmemory` may be lowered
+/// although the nodes hold more and will evict keys or refuse writes.
+pub const ANNOTATION_EVICT: &str = "holdfast.dev/evict-down-to";
+/// Annotation of a cluster with an RFC 3339 time: data losses and OOM kills up to then no longer
+/// keep the conditions `DataLost` and `OOMKilled` True.
+pub const ANNOTATION_ACKNOWLEDGED: &str = "holdfast.dev/acknowledged-until";
 /// Annotation with the hash of what was applied.
 pub const ANNOTATION_APPLIED: &str = "holdfast.dev/applied";
 /// Annotation of a pod with the engine options that it reads only at its start, as a JSON map.

@@ -11,7 +11,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 
 use crate::api::quantity::{self, Amount, text_of};
 use crate::api::{
-    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
+    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_EVICT, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
     ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External, Failback, Image,
     IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss,
     RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey, Storage,
@@ -21,8 +21,10 @@ use crate::resources::SecretPurpose;
 
 mod options;
 mod pod_template;
+mod sizes;
 
 pub use options::EngineOptions;
+pub(crate) use sizes::{AUTO_PERCENT, SAFE_PERCENT, percent_of};
 
 /// What the operator was started with and an object may leave out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,8 +78,10 @@ pub struct ValidatedCluster {
     pub requests: BTreeMap<String, String>,
     /// Resource limits, as Kubernetes quantities.
     pub limits: BTreeMap<String, String>,
-    /// `maxmemory` in bytes; `None` for no limit.
+    /// `spec.maxMemory` in bytes. `plan::memory` decides what the nodes get.
     pub max_memory_bytes: Option<u64>,
+    /// The annotation `holdfast.dev/evict-down-to`.
+    pub evict_down_to_bytes: Option<u64>,
     /// Volumes.
     pub storage: Option<Storage>,
     /// What is written to the volumes.
@@ -161,10 +165,18 @@ impl ValidatedCluster {
         quantity::bytes(self.limits.get("memory")?)
     }
 
-    /// Bytes of data that a node can hold: `maxMemory`, or else what `auto` would make of the
-    /// limit.
+    /// The `maxmemory` that the spec asks for, by its own memory limit.
     pub fn room_bytes(&self) -> Option<u64> {
-        self.max_memory_bytes.or_else(|| Some(self.memory_limit_bytes()? / 100 * AUTO_PERCENT))
+        self.max_memory_within(self.memory_limit_bytes())
+    }
+
+    /// The `maxmemory` that the spec asks for in a container with this memory limit.
+    pub(crate) fn max_memory_within(&self, limit: Option<u64>) -> Option<u64> {
+        match (self.max_memory_bytes, limit) {
+            (Some(bytes), Some(limit)) => Some(bytes.min(percent_of(limit, SAFE_PERCENT))),
+            (None, Some(limit)) => Some(percent_of(limit, AUTO_PERCENT)),
+            (bytes, None) => bytes,
+        }
     }
 
     /// Where the default user's password is.
@@ -205,9 +217,9 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
     violated_rules(object, None).for_each(|rule| faults.add(rule.path, rule.message));
     let spec = &object.spec;
     check_counts(spec, &mut faults);
+    let storage = sizes::storage(spec, &mut faults);
     let [requests, limits] = resources("spec.resources", &spec.resources, &mut faults);
-    let max_memory_bytes =
-        spec.max_memory.as_ref().and_then(|wish| max_memory(&text_of(wish), &limits, &mut faults));
+    let max_memory_bytes = sizes::max_memory(spec, &limits, &mut faults);
     check_users(&spec.auth.users, &mut faults);
     pod_template::check(&spec.pod_template, &mut faults);
     let uid = object.metadata.uid.clone().unwrap_or_default();
@@ -227,7 +239,8 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
         requests,
         limits,
         max_memory_bytes,
-        storage: spec.storage.clone(),
+        evict_down_to_bytes: quantity::size(annotation(object, ANNOTATION_EVICT).trim()),
+        storage,
         persistence: spec.persistence,
         config: options::check(&spec.config, &mut faults),
         default_password: spec.auth.default_user.secret_ref.clone(),
@@ -245,7 +258,7 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
         pod_template: spec.pod_template.clone(),
         budgets: spec.pod_disruption_budget.enabled,
         update: spec.update.clone(),
-        max_lag_bytes: max_lag_bytes(&spec.update, &mut faults),
+        max_lag_bytes: sizes::max_lag_bytes(&spec.update, &mut faults),
         restart: annotation(object, ANNOTATION_RESTART),
         approved: (spec.update.primary == PrimaryUpdate::Supervised)
             .then(|| annotation(object, ANNOTATION_APPROVED)),
@@ -257,13 +270,14 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
         tolerance_percent: spec.rebalance.tolerance_percent,
         rebalance_asked: !annotation(object, ANNOTATION_REBALANCE).is_empty(),
         max_concurrent_migrations: usize::from(spec.rebalance.max_concurrent.max(1)),
-        migration_rate: migration_rate(spec, &mut faults),
+        migration_rate: sizes::migration_rate(spec, &mut faults),
         node_timeout_ms: spec.failover.node_timeout_ms,
         quorum_loss: spec.failover.quorum_loss,
         data_loss_policy: data_loss_policy(spec),
         deletion_policy: spec.deletion_policy,
         paused: spec.paused,
     };
+    sizes::check_backlog(&cluster, &mut faults);
     (cluster, faults.0)
 }
 
@@ -281,29 +295,6 @@ fn check_counts(spec: &RedisClusterSpec, faults: &mut Faults) {
     if spec.replicas_per_shard > 5 {
         faults.add("spec.replicasPerShard", "must be from 0 to 5");
     }
-    if let Some(storage) = &spec.storage
-        && quantity::bytes(&text_of(&storage.size)).is_none_or(|bytes| bytes == 0)
-    {
-        faults.add("spec.storage.size", "must be a positive quantity such as 20Gi");
-    }
-}
-
-fn max_lag_bytes(update: &Update, faults: &mut Faults) -> u64 {
-    let bytes = quantity::bytes(&text_of(&update.max_lag_bytes));
-    let bytes = bytes.filter(|bytes| *bytes <= 1 << 30);
-    if bytes.is_none() {
-        faults.add("spec.update.maxLagBytes", "must be a quantity from 0 to 1Gi");
-    }
-    bytes.unwrap_or_default()
-}
-
-fn migration_rate(spec: &RedisClusterSpec, faults: &mut Faults) -> Option<u64> {
-    let wish = spec.rebalance.bandwidth_per_second.as_ref()?;
-    let bytes = quantity::bytes(&text_of(wish)).filter(|bytes| *bytes > 0);
-    if bytes.is_none() {
-        faults.add("spec.rebalance.bandwidthPerSecond", "must be a positive quantity such as 50Mi");
-    }
-    bytes
 }
 
 /// Who may use the client ports; `None` where no NetworkPolicy is wanted.
@@ -352,6 +343,7 @@ fn resources(path: &str, wish: &Resources, faults: &mut Faults) -> [BTreeMap<Str
             faults.add(format!("{path}.requests.{resource}"), "must not be above its limit");
         }
     }
+    sizes::check_memory_limit(path, &limits, faults);
     [requests, limits]
 }
 
@@ -364,43 +356,11 @@ fn amounts(
         .map(|(resource, amount)| {
             let amount = text_of(amount);
             if quantity::thousandths(&amount).is_none() {
-                faults.add(format!("{path}.{resource}"), format!("{amount:?} is no quantity"));
+                faults.add(format!("{path}.{resource}"), format!("{amount:?} is not a Kubernetes quantity such as 512Mi, 2Gi or 250m"));
             }
             (resource.clone(), amount)
         })
         .collect()
-}
-
-/// What `auto` leaves of the memory limit for the data set; the rest is for buffers.
-pub(crate) const AUTO_PERCENT: u64 = 75;
-
-fn max_memory(wish: &str, limits: &BTreeMap<String, String>, faults: &mut Faults) -> Option<u64> {
-    let path = "spec.maxMemory";
-    let limit = limits.get("memory").and_then(|limit| quantity::bytes(limit));
-    let percent = match (wish, wish.strip_suffix('%')) {
-        ("auto", _) => Some(AUTO_PERCENT),
-        (_, Some(digits)) => match digits.parse() {
-            Ok(percent @ 1..=100) => Some(percent),
-            _ => {
-                faults.add(path, "a percentage must be from 1% to 100%");
-                return None;
-            }
-        },
-        _ => None,
-    };
-    let bytes = match (percent, limit) {
-        (Some(percent), Some(limit)) => limit.checked_mul(percent).map(|bytes| bytes / 100),
-        (Some(_), None) => {
-            faults.add(path, format!("{wish:?} needs spec.resources.limits.memory"));
-            return None;
-        }
-        (None, _) => quantity::bytes(wish),
-    };
-    if bytes.is_none_or(|bytes| bytes == 0) {
-        faults.add(path, "must be auto, a positive quantity such as 3Gi, or a percentage");
-        return None;
-    }
-    bytes
 }
 
 /// Passwords come from Secrets and from nowhere else; what the other rules mean the nodes know.

@@ -1,4 +1,6 @@
-//! Kubernetes quantities: `500m`, `1.5`, `4Gi`, `2e3`.
+//! Kubernetes quantities (`500m`, `1.5`, `4Gi`, `2e3`), and sizes in Holdfast's own byte fields.
+//!
+//! The two differ in one suffix: `512m` is 0.512 to Kubernetes and 512,000,000 in redis.conf.
 
 use std::borrow::Cow;
 
@@ -42,6 +44,31 @@ pub(crate) fn text_of(value: &Amount) -> String {
 pub fn bytes(text: &str) -> Option<u64> {
     let thousandths = thousandths(text)?;
     u64::try_from(thousandths.checked_add(999)? / 1000).ok()
+}
+
+/// A size in one of Holdfast's own byte fields: a Kubernetes quantity, or a number with a unit of
+/// redis.conf in any letter case. `m` means a million here, never a thousandth.
+pub fn size(text: &str) -> Option<u64> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let suffix = match text.strip_prefix(number)?.to_ascii_lowercase().as_str() {
+        "" | "b" => "",
+        "k" => "k",
+        "m" => "M",
+        "g" => "G",
+        "t" => "T",
+        "kb" | "ki" | "kib" => "Ki",
+        "mb" | "mi" | "mib" => "Mi",
+        "gb" | "gi" | "gib" => "Gi",
+        "tb" | "ti" | "tib" => "Ti",
+        "n" | "u" => return None,
+        _ => return bytes(text),
+    };
+    bytes(&format!("{}{suffix}", number.trim_end()))
+}
+
+/// A size for a message, rounded up to whole mebibytes.
+pub(crate) fn in_mebibytes(bytes: u64) -> String {
+    format!("{}Mi", bytes.div_ceil(1 << 20))
 }
 
 /// Bytes as people write them: in the largest binary unit that leaves no rest.
@@ -129,6 +156,24 @@ mod tests {
         {
             assert_eq!(of_bytes(count), written);
             assert_eq!(bytes(written), Some(count));
+        }
+    }
+
+    #[test]
+    fn a_size_takes_the_units_of_redis_and_of_kubernetes_and_m_is_never_milli() {
+        for (texts, expected) in [
+            (&["512m", "512M", "512e6", "512000k", "512000K", "512000000b"][..], 512_000_000),
+            (&["512mb", "512MB", "512Mb", "512Mi", "512mi", "512MiB", "512 MB"], 512 << 20),
+            (&["1.5gb", "1.5Gi", "1536mb", "1572864kb", "1610612736"], 3 << 29),
+            (&["2g", "2G", "0.002t"], 2_000_000_000),
+            (&["1Pi", "1024tb"], 1 << 50),
+        ] {
+            for text in texts {
+                assert_eq!(size(text), Some(expected), "{text}");
+            }
+        }
+        for text in ["", "mb", "-1mb", "5u", "5n", "1,5gb", "1mbit", "1\nport 1", "99999999999gb"] {
+            assert_eq!(size(text), None, "{text}");
         }
     }
 

@@ -81,17 +81,19 @@ pub const RULES: &[Rule] = &[
     Rule {
         // What Kubernetes has refused to give may be taken back.
         scope: Scope::Object,
+        // The replacements turn a unit of redis.conf into that of a Kubernetes quantity.
         cel: "!has(self.spec.storage) || !has(oldSelf.spec.storage) || \
-              quantity(string(self.spec.storage.size))\
-              .compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || \
+              [[self.spec.storage.size, oldSelf.spec.storage.size].map(size, \
+              quantity(string(size).upperAscii().replace('IB', 'B').replace('B', 'i')\
+              .replace('I', 'i').replace('K', 'k').replace('ki', 'Ki')))].all(sizes, \
+              sizes[0].compareTo(sizes[1]) >= 0 || \
               (has(oldSelf.status) && has(oldSelf.status.volumeSize) && \
-              quantity(string(self.spec.storage.size))\
-              .compareTo(quantity(oldSelf.status.volumeSize)) >= 0)",
+              sizes[0].compareTo(quantity(oldSelf.status.volumeSize)) >= 0))",
         message: "volumes can grow but not shrink",
         field_path: Some(".spec.storage.size"),
         path: "spec.storage.size",
         holds: |new, old| {
-            let bytes = |storage: &super::spec::Storage| quantity::bytes(&text_of(&storage.size));
+            let bytes = |storage: &super::spec::Storage| quantity::size(&text_of(&storage.size));
             let status = old.and_then(|old| old.status.as_ref());
             let held = status.and_then(|status| quantity::bytes(&status.volume_size));
             both_storages(new, old).is_none_or(|(new, old)| {

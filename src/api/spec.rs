@@ -83,9 +83,10 @@ pub struct RedisClusterSpec {
     /// CPU and memory of each pod, as in a container. Default: none.
     #[serde(default)]
     pub resources: Resources,
-    /// Memory for the data set of each node: `auto` (75 percent of the memory limit, which must
-    /// then be set), a number of bytes such as `3Gi`, or a percentage of the limit such as `60%`.
-    /// Default: no limit of its own.
+    /// The `maxmemory` of each node: a size such as `3Gi` or `512mb`, a percentage of
+    /// `resources.limits.memory` such as `60%`, or `auto` for 75% of it. At most 90% of the pods'
+    /// memory limit is used, and a value below what a node holds is held back. Default: 75% of the
+    /// pods' memory limit, also of one that a LimitRange sets; without a limit, unbounded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_memory: Option<Amount>,
     /// A volume for each pod. Absent: the data lives and dies with the pod.
@@ -203,8 +204,8 @@ pub struct Resources {
     pub limits: BTreeMap<String, Amount>,
 }
 
-/// How a Kubernetes quantity is written, as its API server demands it of a pod's resources.
-const QUANTITY_PATTERN: &str = r"^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$";
+/// A size in bytes: a Kubernetes quantity, or a number with a unit of redis.conf.
+const SIZE_PATTERN: &str = r"^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$";
 
 /// How Prometheus finds the nodes.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
@@ -258,10 +259,10 @@ pub struct Update {
     /// Default `Unsupervised`.
     #[serde(default)]
     pub primary: PrimaryUpdate,
-    /// Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi`; 0
-    /// to `1Gi`. Default 1048576.
+    /// Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi` or
+    /// `4mb`; 0 to `1Gi`. Default 1048576.
     #[serde(default = "one_mebibyte")]
-    #[schemars(extend("pattern" = QUANTITY_PATTERN))]
+    #[schemars(extend("pattern" = SIZE_PATTERN))]
     pub max_lag_bytes: Amount,
     /// Shards of which a pod is replaced at the same time; 1 to 250. Primaries hand over one after
     /// the other in any case. Default 1.
@@ -330,7 +331,7 @@ pub struct Rebalance {
     /// Bytes that a node may give away in a second, for example `50Mi`. A change reaches the nodes
     /// within some two minutes, without a restart. Default: as many as the other side takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("pattern" = QUANTITY_PATTERN))]
+    #[schemars(extend("pattern" = SIZE_PATTERN))]
     pub bandwidth_per_second: Option<Amount>,
 }
 

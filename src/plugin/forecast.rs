@@ -105,7 +105,7 @@ fn bytes_a_second(spec: &RedisClusterSpec) -> u64 {
     let thousandths = processors.and_then(|limit| quantity::thousandths(&limit));
     let is_gentle = thousandths.is_some_and(|thousandths| thousandths <= 2000);
     let limit = spec.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
-    let limit = limit.and_then(|limit| quantity::bytes(&limit)).unwrap_or(u64::MAX);
+    let limit = limit.and_then(|limit| quantity::size(&limit)).unwrap_or(u64::MAX);
     limit.clamp(1, if is_gentle { GENTLE_BYTES_A_SECOND } else { BYTES_A_SECOND })
 }
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::Faults;
-use crate::api::quantity::{Amount, text_of};
+use crate::api::quantity::{self, Amount, text_of};
 
 /// Engine options by their names in redis.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,13 +19,22 @@ pub struct EngineOptions {
     pub at_start: BTreeMap<String, String>,
 }
 
+impl EngineOptions {
+    /// `repl-backlog-size`, where the spec sets it.
+    pub(crate) fn backlog_bytes(&self) -> Option<u64> {
+        quantity::size(self.live.get("repl-backlog-size")?)
+    }
+}
+
 /// What an option takes.
 #[derive(Clone, Copy)]
 enum Form {
     /// From, to.
     Number(i64, i64),
-    /// At least so many bytes, with a unit of redis.conf or none.
+    /// At least so many bytes, with a unit of redis.conf or of Kubernetes.
     Bytes(i64),
+    /// Bytes, or a percentage of `maxmemory`.
+    BytesOrPercent,
     Word(&'static [&'static str]),
     /// Any of these letters.
     Letters(&'static str),
@@ -61,6 +70,7 @@ const LIVE: &[(&str, Form)] = &[
     ("loglevel", Form::Word(&["debug", "verbose", "notice", "warning", "nothing"])),
     ("lua-time-limit", COUNT),
     ("maxclients", Form::Number(1, INT_MAX)),
+    ("maxmemory-clients", Form::BytesOrPercent),
     ("maxmemory-policy", Form::Word(POLICIES)),
     ("maxmemory-samples", Form::Number(1, 64)),
     ("min-replicas-max-lag", COUNT),
@@ -98,6 +108,7 @@ pub(super) fn check(wish: &BTreeMap<String, Amount>, faults: &mut Faults) -> Eng
                 continue;
             }
         };
+        let value = form.for_node(value);
         if form.takes(&value) {
             class.insert(name.clone(), value);
         } else {
@@ -108,10 +119,21 @@ pub(super) fn check(wish: &BTreeMap<String, Amount>, faults: &mut Faults) -> Eng
 }
 
 impl Form {
+    /// A node reads only the units of redis.conf, so any other size becomes a number of bytes.
+    fn for_node(self, value: String) -> String {
+        let is_size = matches!(self, Self::Bytes(_) | Self::BytesOrPercent);
+        let other = quantity::size(&value).filter(|_| is_size && bytes(&value).is_none());
+        other.map_or(value, |bytes| bytes.to_string())
+    }
+
     fn takes(self, value: &str) -> bool {
         match self {
             Self::Number(from, to) => number(value).is_some_and(|n| (from..=to).contains(&n)),
             Self::Bytes(least) => bytes(value).is_some_and(|bytes| bytes >= least),
+            Self::BytesOrPercent => match value.strip_suffix('%') {
+                Some(percent) => Self::Number(0, 100).takes(percent),
+                None => Self::Bytes(0).takes(value),
+            },
             Self::Word(words) => words.iter().any(|word| word.eq_ignore_ascii_case(value)),
             Self::Letters(letters) => value.chars().all(|letter| letters.contains(letter)),
         }
@@ -120,7 +142,8 @@ impl Form {
     fn in_prose(self) -> String {
         match self {
             Self::Number(from, to) => format!("a number from {from} to {to}"),
-            Self::Bytes(least) => format!("at least {least} bytes, as a number or such as 64mb"),
+            Self::Bytes(least) => format!("at least {least} bytes, such as 64mb or 64Mi"),
+            Self::BytesOrPercent => "a size such as 64mb, a percentage, or 0".to_owned(),
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Letters(letters) => format!("made of the letters {letters}"),
         }
@@ -163,10 +186,13 @@ mod tests {
                 let values = match form {
                     Form::Number(from, to) => vec![from.to_string(), to.to_string()],
                     Form::Bytes(least) => vec![least.to_string(), "2GB".into(), "9m".into()],
+                    Form::BytesOrPercent => vec!["0".into(), "100%".into(), "64mb".into()],
                     Form::Word(words) => words.iter().map(|word| word.to_uppercase()).collect(),
                     Form::Letters(letters) => vec![(*letters).to_owned(), String::new()],
                 };
-                for value in values {
+                let is_size = matches!(form, Form::Bytes(_) | Form::BytesOrPercent);
+                for value in values.into_iter().chain(is_size.then(|| "1.5Gi".to_owned())) {
+                    let value = form.for_node(value);
                     assert!(form.takes(&value), "{name} {value}");
                     assert_eq!(Config::default().replace(directive, &value), Ok(()), "{name}");
                 }

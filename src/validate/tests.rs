@@ -111,3 +111,37 @@ fn with_volumes_lost_slots_wait_for_a_person() {
     let cluster = validate(&object(spec), &defaults()).unwrap();
     assert_eq!(cluster.data_loss_policy, DataLossPolicy::Block);
 }
+
+#[test]
+fn every_byte_field_takes_the_units_of_redis_and_of_kubernetes() {
+    for (text, bytes) in [("512m", 512_000_000), ("512mb", 512 << 20), ("512Mi", 512 << 20)] {
+        let spec = serde_json::json!({
+            "shards": 1, "maxMemory": text, "storage": {"size": text},
+            "update": {"maxLagBytes": text}, "rebalance": {"bandwidthPerSecond": text},
+            "config": {"proto-max-bulk-len": text},
+        });
+        let cluster = validate(&object(spec), &defaults()).unwrap();
+        let claim = quantity::bytes(&text_of(&cluster.storage.unwrap().size));
+        let read =
+            [cluster.max_memory_bytes, Some(cluster.max_lag_bytes), cluster.migration_rate, claim];
+        assert_eq!(read, [Some(bytes); 4], "{text}");
+        let option = &cluster.config.live["proto-max-bulk-len"];
+        assert!(!option.contains('i') && quantity::size(option) == Some(bytes), "{option}");
+    }
+}
+
+#[test]
+fn memory_settings_that_no_node_could_work_with_are_refused_by_name() {
+    let limit = |text: &str| serde_json::json!({"limits": {"memory": text}});
+    for (field, value, path) in [
+        ("resources", limit("512m"), "spec.resources.limits.memory"),
+        ("resources", limit("512"), "spec.resources.limits.memory"),
+        ("resources", limit("512mb"), "spec.resources.limits.memory"),
+        ("maxMemory", 512.into(), "spec.maxMemory"),
+        ("config", serde_json::json!({"repl-backlog-size": "1gb"}), "spec.config.repl-backlog-size"),
+    ] {
+        let mut spec = serde_json::json!({"shards": 1, "resources": limit("1Gi")});
+        spec[field] = value;
+        assert_eq!(paths(spec), [path]);
+    }
+}

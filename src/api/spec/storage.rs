@@ -5,15 +5,15 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Amount, QUANTITY_PATTERN};
+use super::{Amount, SIZE_PATTERN};
 
 /// A volume for each pod.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of each volume, for example `20Gi`. It may grow while the cluster is in use, where the
-    /// StorageClass allows it.
-    #[schemars(extend("pattern" = QUANTITY_PATTERN))]
+    /// Size of each volume, for example `20Gi` or `20gb`. It may grow while the cluster is in use,
+    /// where the StorageClass allows it.
+    #[schemars(extend("pattern" = SIZE_PATTERN))]
     pub size: Amount,
     /// StorageClass. It cannot be changed. Default: the cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
