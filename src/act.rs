@@ -261,6 +261,7 @@ fn is_worth_telling(
     turned
         || stands == status
         || stands.phase != status.phase
+        || (&stands.data_losses, &stands.oom_kills) != (&status.data_losses, &status.oom_kills)
         || Carried::from_status(Some(stands)) != Carried::from_status(Some(status))
         || last_at.is_none_or(|at| at.elapsed() >= FIGURES_EVERY)
 }

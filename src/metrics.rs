@@ -66,6 +66,10 @@ pub struct Metrics {
     pub slots_assigned: Family<ClusterLabels, Gauge>,
     /// Slots of each cluster that were handed out empty.
     pub slots_lost: Family<ClusterLabels, Counter>,
+    /// Times that a shard of each cluster came back with fewer keys, as its status counts them.
+    pub data_losses: Family<ClusterLabels, Counter>,
+    /// OOM kills in each cluster, as its status counts them.
+    pub oom_kills: Family<ClusterLabels, Counter>,
     /// Conditions of each cluster: 1 true, 0 false, -1 unknown.
     pub conditions: Family<ConditionLabels, Gauge>,
     /// Seconds since the Unix epoch when the certificate of each cluster with TLS expires.
@@ -86,6 +90,8 @@ impl Default for Metrics {
             silent_nodes: Family::default(),
             slots_assigned: Family::default(),
             slots_lost: Family::default(),
+            data_losses: Family::default(),
+            oom_kills: Family::default(),
             conditions: Family::default(),
             certificate_expiry: Family::default(),
             last_success: Family::default(),
@@ -132,6 +138,16 @@ impl Metrics {
             self.slots_lost.clone(),
         );
         r.register(
+            "data_losses",
+            "Times that a shard came back with fewer keys, in the life of a cluster",
+            self.data_losses.clone(),
+        );
+        r.register(
+            "oom_kills",
+            "Containers that were OOM-killed, in the life of a cluster",
+            self.oom_kills.clone(),
+        );
+        r.register(
             "condition",
             "Conditions of a cluster: 1 true, 0 false, -1 unknown",
             self.conditions.clone(),
@@ -153,6 +169,8 @@ impl Metrics {
     pub fn forget_all(&self) {
         self.silent_nodes.clear();
         self.slots_assigned.clear();
+        self.data_losses.clear();
+        self.oom_kills.clear();
         self.certificate_expiry.clear();
         self.last_success.clear();
         self.conditions.clear();
@@ -165,6 +183,8 @@ impl Metrics {
         self.silent_nodes.remove(cluster);
         self.slots_assigned.remove(cluster);
         self.slots_lost.remove(cluster);
+        self.data_losses.remove(cluster);
+        self.oom_kills.remove(cluster);
         self.certificate_expiry.remove(cluster);
         self.last_success.remove(cluster);
         for condition in ConditionType::ALL {

@@ -12,12 +12,15 @@ pub(crate) mod kept;
 mod kube;
 mod memory;
 mod nodes;
+mod obstacles;
+mod ownership;
 mod reading;
 mod references;
 pub mod watch;
 
 pub use memory::Memory;
 pub use nodes::endpoint;
+pub use ownership::check_names;
 
 use std::sync::Arc;
 
@@ -25,7 +28,7 @@ use ::kube::ResourceExt;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey};
 use crate::observed::{NodeView, Observed, PodFact};
-use crate::resources::SecretPurpose;
+use crate::resources::{Kind, SecretPurpose, users_name};
 use crate::world::{World, now_ms};
 use watch::ClusterKey;
 
@@ -100,7 +103,7 @@ pub async fn observe(
         stateful_sets: kube::stateful_sets(&world.shelves, key, &object),
         pods: kube::pods(&world.shelves, key),
         volumes: kube::volumes(&world.shelves, key),
-        objects: kube::objects(&world.shelves, key),
+        objects: kube::objects(&world.shelves, key, &object),
         ..Observed::default()
     };
     if world.shelves.take_written(key) {
@@ -115,14 +118,21 @@ pub async fn observe(
     }
     observed.objects.extend(passwords.facts);
     references::observe(world, key, &object, memory, &mut observed).await?;
+    // A password may come from a Secret that a user has made. The users' Secret is written to.
+    let users = users_name(&key.name);
+    observed.objects.retain(|fact| {
+        fact.kind != Kind::Secret || fact.name != users || !fact.applied_hash.is_empty()
+    });
     if let Some(password) = &control_password {
         nodes::ask_all(world, key, &mut observed.pods, password, memory).await;
     }
     // No failover waits for what can as well be read later.
     let is_just_silent =
         |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..HURRY_MS });
-    if !observed.pods.iter().any(is_just_silent) {
-        memory.add_ons.look(world, key).await;
+    let has_time = !observed.pods.iter().any(is_just_silent);
+    observed.obstacles = memory.obstacles.look(world, key, &observed, has_time).await;
+    if has_time {
+        memory.add_ons.look(world, key, &object).await;
         kube::learn_zones(world, &observed.pods, memory).await;
     }
     for pod in observed.pods.iter_mut().filter(|pod| pod.zone.is_empty()) {

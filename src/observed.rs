@@ -13,7 +13,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{CertificateState, NodeState};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Carried, SecretKey};
+use crate::api::{Carried, LastServed, SecretKey};
 use crate::resources::Kind;
 
 /// One pass over the world.
@@ -51,6 +51,55 @@ pub struct Observed {
     pub certificate: Option<CertificateFact>,
     /// Kubernetes nodes by name, as far as they were asked for; see [`MachineFact`].
     pub machines: BTreeMap<String, MachineFact>,
+    /// Names that the cluster needs and that are not known to be free.
+    pub taken_names: Vec<TakenName>,
+    /// Kubernetes' reasons why pods do not run, causes before their effects.
+    pub obstacles: Vec<Obstacle>,
+    /// The last two processes of each shard that the operator has seen with slots.
+    pub served: Vec<LastServed>,
+}
+
+/// The name of an object that the cluster needs and may not create.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakenName {
+    /// Kind of the object.
+    pub kind: Kind,
+    /// Its name.
+    pub name: String,
+    /// Whose it is, or why that is not known.
+    pub why: String,
+    /// False when the lookup failed.
+    pub is_certain: bool,
+}
+
+/// Why Kubernetes has not got a pod running for some seconds, in its own words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// How far the pod has come.
+    pub kind: ObstacleKind,
+    /// Kind and name of the object that Kubernetes speaks of.
+    pub about: String,
+    /// Kubernetes' reason and message.
+    pub reason: String,
+}
+
+impl std::fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.about, self.reason)
+    }
+}
+
+/// The stage at which a pod is stuck.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ObstacleKind {
+    /// The StatefulSet may not create it.
+    PodRefused,
+    /// Its volume claim is not bound.
+    VolumeUnavailable,
+    /// No Kubernetes node takes it.
+    Unschedulable,
+    /// A container does not start, or keeps ending.
+    ContainerNotRunning,
 }
 
 /// SHA-256 of a password, 64 hexadecimal digits, as the engine's users have it.
@@ -87,10 +136,30 @@ pub struct StatefulSetFact {
     pub template: String,
     /// Size of the volumes in its template, as a Kubernetes quantity; empty without volumes.
     pub volume_size: String,
+    /// Memory of the node's container in its template.
+    pub memory: MemoryResources,
     /// It is being deleted, or will be, since the object that it belongs to is gone.
     pub deleting: bool,
     /// It has an owner reference.
     pub has_owner: bool,
+}
+
+/// A container's memory request and limit, as Kubernetes quantities.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemoryResources {
+    /// `requests.memory`.
+    pub request: Option<String>,
+    /// `limits.memory`.
+    pub limit: Option<String>,
+}
+
+/// A container that the kernel killed at its memory limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OomKill {
+    /// Name of the container in its pod.
+    pub container: String,
+    /// Which run of it, and when.
+    pub ended: EndedContainer,
 }
 
 /// A pod, and what its node said.
@@ -133,6 +202,8 @@ pub struct PodFact {
     pub created_at_ms: i64,
     /// The node's container.
     pub container: ContainerFact,
+    /// OOM kills of any of its containers that its status still shows.
+    pub oom_kills: Vec<OomKill>,
     /// What the node said.
     pub view: NodeView,
     /// The last life of this pod's node that the operator itself has spoken with: which process
@@ -254,6 +325,8 @@ pub struct ObjectFact {
     /// For a Secret: it belongs to a former object of this name, and Kubernetes is about to delete
     /// it. False for others, whose end a watch tells.
     pub is_left_behind: bool,
+    /// It has the annotations that keep GitOps tools from pruning it.
+    pub resists_pruning: bool,
     /// For a Secret: the names of its keys. Empty for others. Values are never observed.
     pub keys: Vec<String>,
     /// The object as the API server gave it, to notice foreign edits; null for a Secret.

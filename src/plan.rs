@@ -72,7 +72,11 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     if observed.deleting && deletion::delete(cluster, observed, &mut plan) {
         return plan;
     }
-    let Some(context) = Context::new(cluster, observed) else {
+    let memory = memory::settings(cluster, observed);
+    if let Some(message) = memory.held_back.filter(|_| memory.is_blocked) {
+        plan.wait(WaitingFor::NoRoom, &cluster.name, message);
+    }
+    let Some(context) = Context::new(&memory.cluster, observed) else {
         plan.steps.push(context::decide_identity(cluster, observed));
         return plan;
     };
@@ -87,7 +91,9 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     replicas::replicas(&context, &mut plan);
     slots::slots(&context, &mut plan);
     scale::scale_in(&context, &mut plan);
-    rollout::rollout(&context, &mut plan);
+    if !memory.stops_rollout {
+        rollout::rollout(&context, &mut plan);
+    }
     fence::fence(&context, &mut plan);
     wished_primary::wished_primary(&context, &mut plan);
     spread::spread(&context, &mut plan);

@@ -40,11 +40,15 @@ pub async fn reconcile(
     memory: &mut Memory,
     told: &mut Told,
 ) -> Result<Option<Pass>, ReconcileError> {
-    let Some(seen) = observe::observe(world, key, memory).await? else { return Ok(None) };
+    let Some(mut seen) = observe::observe(world, key, memory).await? else { return Ok(None) };
     let (cluster, faults) = sift(&seen.object, &world.defaults);
     let (plan, faults) = match world.shelves.fault_of(key) {
         Some(unreadable) => (Plan::default(), vec![unreadable]),
-        None if faults.is_empty() => (plan(&cluster, &seen.observed), faults),
+        None if faults.is_empty() => {
+            let first = plan(&cluster, &seen.observed);
+            let is_outdated = observe::check_names(world, &mut seen, &first).await;
+            (if is_outdated { plan(&cluster, &seen.observed) } else { first }, faults)
+        }
         None => (rescue(&cluster, &seen.observed), faults),
     };
     let outcome = act::act(world, &seen, &plan).await;

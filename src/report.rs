@@ -1,15 +1,17 @@
 //! What to tell the user: status, conditions and events, as a pure function.
 //!
 //! The same world gives the same report, word for word, so that a world at rest is never written
-//! to. Three things come from the status that stands: when a condition last turned, how an
-//! operation began, and figures that change with every command of a client, which are kept until
-//! something else changes.
+//! to. Four things come from the status that stands: when a condition last turned, how an
+//! operation began, past incidents, and figures that change with every command of a client, which
+//! are kept until something else changes.
 //! Not known here: how a status is written.
 
 mod agreement;
+mod capacity;
 mod conditions;
 mod events;
 mod in_force;
+mod incidents;
 mod operation;
 mod phase;
 
@@ -26,10 +28,11 @@ use crate::api::{
 };
 use crate::observed::Observed;
 use crate::plan::topology::{Leader, Member, Topology};
-use crate::plan::{Plan, Step, slots_text};
+use crate::plan::{Plan, Step, memory, slots_text};
 use crate::resources::{CLIENT_PORT, TLS_PORT, revision};
 use crate::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
+use incidents::History;
 
 /// Shards that a status names one by one.
 const SHARDS_NAMED_MAX: u16 = 100;
@@ -64,7 +67,9 @@ pub fn report(
     let carried = carried_after(observed, outcome);
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
-    let facts = Facts::new(cluster, observed, plan, outcome, &topology, carried.formed);
+    let memory = memory::settings(cluster, observed);
+    let history = History::new(object, observed, &topology, outcome);
+    let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
         selector: format!("{LABEL_CLUSTER}={},{LABEL_ROLE}=primary", cluster.name),
@@ -89,8 +94,13 @@ pub fn report(
     count_shards(cluster, observed, &topology, &mut status);
     describe_revisions(cluster, observed, &mut status);
     status.operation = operation::operation(&facts, outcome, &standing, &status.target_revision);
+    let is_new = |message: &String| standing.conditions.iter().all(|old| old.message != *message);
+    let conflicts = facts.name_conflicts().filter(is_new);
+    let incidents = history.write(&mut status);
     keep_lively_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
+    events.extend(incidents);
+    events.extend(conflicts.map(|message| events::note(true, "NameConflict", message)));
     events.extend(events::of_deletion(observed, outcome));
     events::name_pods(&mut events, observed);
     Report { status, events }
@@ -161,7 +171,7 @@ pub fn report_invalid(
     let options = texts.iter().filter_map(|text| text.strip_prefix("spec.config."));
     let pending = status.config.take().unwrap_or_default().pending_restart;
     status.config = in_force::config_status(pending, options.map(str::to_owned));
-    let mut verdicts = vec![ready];
+    let (mut verdicts, mut incidents) = (vec![ready], Vec::new());
     if standing.formed {
         let topology = Topology::new(&cluster.name, &standing.cluster_id, observed);
         // The counts of this wish are not carried out, and may not even be readable.
@@ -169,17 +179,21 @@ pub fn report_invalid(
         let (shards, replicas_per_shard) =
             (existing_shards(observed) as u16, pods.saturating_sub(1));
         let stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
-        let facts = Facts::new(&stands, observed, plan, outcome, &topology, true);
+        let memory = memory::settings(&stands, observed);
+        let history = History::new(object, observed, &topology, outcome);
+        let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
         verdicts.extend(conditions::OF_HEALTH.map(|kind| facts.judge(kind)));
         // Such a plan does not look for every risk: that it names none is no news.
         verdicts.extend(Some(facts.judge(ConditionType::DataLossRisk)).filter(|risk| risk.holds));
         status.slots = slot_counts(&topology);
+        incidents = history.write(&mut status);
     }
     // The rest is about the wish, and stays as it was for the last one that made sense.
     let judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
     status.conditions.retain(|old| judged.iter().all(|new| new.type_ != old.type_));
     status.conditions.splice(0..0, judged);
-    let events = events::events(&standing, &status, outcome);
+    keep_lively_figures(&standing, &mut status);
+    let events = [events::events(&standing, &status, outcome), incidents].concat();
     Report { status, events }
 }
 
@@ -325,6 +339,13 @@ fn keep_lively_figures(standing: &RedisClusterStatus, status: &mut RedisClusterS
             }
         }
     }
+    for (last, old) in kept.last_served.iter_mut().zip(&standing.last_served) {
+        // The first keys are written: a new operator could not otherwise tell that they are lost.
+        let is_first = old.keys == 0 && last.keys > 0;
+        if is_much_the_same(old.keys, last.keys, KEYS_GRAIN) && !is_first {
+            (last.keys, last.offset) = (old.keys, old.offset);
+        }
+    }
     if kept == *standing {
         *status = kept;
     }
@@ -333,7 +354,7 @@ fn keep_lively_figures(standing: &RedisClusterStatus, status: &mut RedisClusterS
 /// Differences below these are never worth a write of their own.
 const KEYS_GRAIN: i64 = 10_000;
 const LAG_GRAIN: i64 = 1 << 20;
-const BYTES_GRAIN: i64 = 64 << 20;
+const BYTES_GRAIN: i64 = 8 << 20;
 
 /// They differ by less than a quarter, so that a cluster that is being filled is written to now
 /// and then, ever more rarely.

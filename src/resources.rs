@@ -19,6 +19,7 @@ mod service_account;
 mod stateful_set;
 mod users;
 
+pub(crate) use config_map::backlog_in;
 pub use config_map::{configuration, lacks_tls, max_memory_in};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
 pub use object::{Kind, Object, SecretPurpose, is_within};
@@ -104,6 +105,31 @@ pub fn parse_pod_name(cluster: &str, pod: &str) -> Option<(u16, u16)> {
     Some((number(shard)?, number(ordinal)?))
 }
 
+/// Name of a pod's volume claim.
+pub fn claim_name(cluster: &str, shard: u16, ordinal: u16) -> String {
+    format!("{}-{}", stateful_set::VOLUME, pod_name(cluster, shard, ordinal))
+}
+
+/// Whether a cluster of this name can have an object of this kind and name.
+pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
+    match kind {
+        Kind::ServiceAccount => name == service_account::name(cluster),
+        Kind::ConfigMap => name == config_map::name(cluster),
+        Kind::Secret => {
+            name == users_name(cluster)
+                || SecretPurpose::ALL.iter().any(|purpose| name == purpose.secret_name(cluster))
+        }
+        Kind::Service => {
+            let pod = pod_of_external(name).and_then(|pod| parse_pod_name(cluster, pod));
+            name == cluster || name == nodes_name(cluster) || pod.is_some()
+        }
+        Kind::NetworkPolicy | Kind::Certificate | Kind::PodMonitor => name == nodes_name(cluster),
+        Kind::PodDisruptionBudget | Kind::StatefulSet => {
+            parse_pod_name(cluster, &format!("{name}-0")).is_some()
+        }
+    }
+}
+
 /// Labels of everything that belongs to a cluster.
 fn common_labels(cluster: &ValidatedCluster) -> BTreeMap<&'static str, String> {
     BTreeMap::from([
@@ -144,6 +170,20 @@ pub fn owners(name: &str, uid: &str) -> Value {
     }])
 }
 
+/// Annotations of objects without an owner. Argo CD tracks by `app.kubernetes.io/instance`, and
+/// would take them for objects of an application with the cluster's name that have left Git.
+pub const AGAINST_PRUNING: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+    ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+];
+
+/// The patch of `metadata` that gives an object this owner, or takes its owner away. Both parts
+/// change in one write, so that there is no moment in which it can be pruned.
+pub fn ownership_patch(owners: Option<Value>) -> Value {
+    let annotations = AGAINST_PRUNING.map(|(key, value)| (key, owners.is_none().then_some(value)));
+    json!({"ownerReferences": owners, "annotations": BTreeMap::from(annotations)})
+}
+
 /// `metadata` with name, namespace, labels and the owner; a protected cluster's has none (ADR 27).
 fn metadata(
     cluster: &ValidatedCluster,
@@ -151,7 +191,9 @@ fn metadata(
     labels: &BTreeMap<&'static str, String>,
 ) -> Value {
     let mut metadata = json!({"name": name, "namespace": cluster.namespace, "labels": labels});
-    if cluster.deletion_policy != DeletionPolicy::Protect {
+    if cluster.deletion_policy == DeletionPolicy::Protect {
+        metadata["annotations"] = json!(BTreeMap::from(AGAINST_PRUNING));
+    } else {
         metadata["ownerReferences"] = owners(&cluster.name, &cluster.uid);
     }
     metadata

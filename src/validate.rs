@@ -11,11 +11,11 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 
 use crate::api::quantity::{self, Amount, text_of};
 use crate::api::{
-    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_EVICT, ANNOTATION_FAILOVER, ANNOTATION_REBALANCE,
-    ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External, Failback, Image,
-    IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy, QuorumLoss,
-    RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey, Storage,
-    Tls, Update, User, violated_rules,
+    ANNOTATION_APPROVED, ANNOTATION_CHOSEN, ANNOTATION_EVICT, ANNOTATION_FAILOVER,
+    ANNOTATION_REBALANCE, ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External,
+    Failback, Image, IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy,
+    QuorumLoss, RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey,
+    Storage, Tls, Update, User, violated_rules,
 };
 use crate::resources::SecretPurpose;
 
@@ -356,7 +356,10 @@ fn amounts(
         .map(|(resource, amount)| {
             let amount = text_of(amount);
             if quantity::thousandths(&amount).is_none() {
-                faults.add(format!("{path}.{resource}"), format!("{amount:?} is not a Kubernetes quantity such as 512Mi, 2Gi or 250m"));
+                faults.add(
+                    format!("{path}.{resource}"),
+                    format!("{amount:?} is not a Kubernetes quantity such as 512Mi, 2Gi or 250m"),
+                );
             }
             (resource.clone(), amount)
         })

@@ -67,6 +67,8 @@ fn of_operator() -> Families {
     metrics.silent_nodes.get_or_create(&cluster).set(0);
     metrics.slots_assigned.get_or_create(&cluster).set(0);
     metrics.slots_lost.get_or_create(&cluster).inc();
+    metrics.data_losses.get_or_create(&cluster).inc();
+    metrics.oom_kills.get_or_create(&cluster).inc();
     metrics.certificate_expiry.get_or_create(&cluster).set(0.0);
     metrics.last_success.get_or_create(&cluster).set(0.0);
     let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };

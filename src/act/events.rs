@@ -117,7 +117,7 @@ impl Events {
             action: Some(note.reason.clone()),
             reason: Some(note.reason.clone()),
             // The API server takes 1024 bytes.
-            note: Some(note.note.chars().take(250).collect()),
+            note: Some(note.note[..note.note.floor_char_boundary(1024)].to_owned()),
             type_: Some(if note.warning { "Warning" } else { "Normal" }.to_owned()),
             event_time: Some(MicroTime(now)),
             regarding: Some(object.object_ref(&())),

@@ -23,7 +23,7 @@ use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster};
 use crate::observe::Seen;
 use crate::observe::kept::Shelved;
 use crate::observe::watch::{ClusterKey, Shelf};
-use crate::resources::{Kind, Object, SecretPurpose, owners, secret};
+use crate::resources::{Kind, Object, SecretPurpose, owners, ownership_patch, secret};
 use crate::validate::validate;
 use crate::world::World;
 
@@ -66,7 +66,8 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
         Effect::Owner { kind, name, uid, is_owned } => {
             let owners =
                 is_owned.then(|| owners(&key.name, &seen.object.uid().unwrap_or_default()));
-            let patch = serde_json::json!({"metadata": {"uid": uid, "ownerReferences": owners}});
+            let mut patch = serde_json::json!({"metadata": ownership_patch(owners)});
+            patch["metadata"]["uid"] = uid.as_str().into();
             let api: Api<DynamicObject> =
                 Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
             let patched = within(&what, api.patch(name, &merging(), &Patch::Merge(&patch))).await?;

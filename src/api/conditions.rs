@@ -42,11 +42,21 @@ pub enum ConditionType {
     TLSReady,
     /// Volumes are being made larger; only with `spec.storage`.
     StorageResizing,
+    /// The nodes have a `maxmemory` that keeps them within their memory limit.
+    MemorySafe,
+    /// A volume is nearly full, or a node cannot write to it.
+    DiskPressure,
+    /// Kubernetes does not create, schedule or start a pod.
+    PodsBlocked,
+    /// A shard came back with fewer keys, and nobody has acknowledged that.
+    DataLost,
+    /// A container was OOM-killed, and nobody has acknowledged that.
+    OOMKilled,
 }
 
 impl ConditionType {
     /// All of them, in the order of the status.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 23] = [
         Self::Ready,
         Self::Available,
         Self::Progressing,
@@ -65,6 +75,11 @@ impl ConditionType {
         Self::CredentialsApplied,
         Self::TLSReady,
         Self::StorageResizing,
+        Self::MemorySafe,
+        Self::DiskPressure,
+        Self::PodsBlocked,
+        Self::DataLost,
+        Self::OOMKilled,
     ];
 
     /// Kubernetes' polarity: whether True is what one wants to read.
@@ -77,7 +92,8 @@ impl ConditionType {
             | Self::QuorumSize
             | Self::ConfigApplied
             | Self::CredentialsApplied
-            | Self::TLSReady => true,
+            | Self::TLSReady
+            | Self::MemorySafe => true,
             Self::Progressing
             | Self::Degraded
             | Self::Rebalancing
@@ -87,7 +103,11 @@ impl ConditionType {
             | Self::DataLossRisk
             | Self::Paused
             | Self::Fenced
-            | Self::StorageResizing => false,
+            | Self::StorageResizing
+            | Self::DiskPressure
+            | Self::PodsBlocked
+            | Self::DataLost
+            | Self::OOMKilled => false,
         }
     }
 
@@ -112,6 +132,11 @@ impl ConditionType {
             Self::CredentialsApplied => "CredentialsApplied",
             Self::TLSReady => "TLSReady",
             Self::StorageResizing => "StorageResizing",
+            Self::MemorySafe => "MemorySafe",
+            Self::DiskPressure => "DiskPressure",
+            Self::PodsBlocked => "PodsBlocked",
+            Self::DataLost => "DataLost",
+            Self::OOMKilled => "OOMKilled",
         }
     }
 }

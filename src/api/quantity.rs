@@ -66,9 +66,9 @@ pub fn size(text: &str) -> Option<u64> {
     bytes(&format!("{}{suffix}", number.trim_end()))
 }
 
-/// A size for a message, rounded up to whole mebibytes.
+/// A size for a message, rounded down to whole mebibytes.
 pub(crate) fn in_mebibytes(bytes: u64) -> String {
-    format!("{}Mi", bytes.div_ceil(1 << 20))
+    format!("{}Mi", bytes >> 20)
 }
 
 /// Bytes as people write them: in the largest binary unit that leaves no rest.

@@ -1,9 +1,10 @@
 //! The report: `status` of a `RedisCluster`.
 //!
-//! A report, never an input, but for [`Carried`]: values that must outlive an
+//! A report, never an input to the plan, but for [`Carried`]: values that must outlive an
 //! observation.
 //! Not known here: how any of it is found out.
 
+use holdfast_wire::state::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,16 @@ pub struct RedisClusterStatus {
     /// What of `spec.config` is not in force; absent when nothing waits or was refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<ConfigStatus>,
+    /// Times that a shard came back with fewer keys than it had; absent while there was none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_losses: Option<Incidents>,
+    /// Times that a container was OOM-killed; absent while there was none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oom_kills: Option<Incidents>,
+    /// The process that last served each shard. The next one is compared with it to detect a loss.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    pub last_served: Vec<LastServed>,
     /// Conditions with documented reasons; see docs/conditions.md.
     #[schemars(length(max = 32))]
     #[schemars(extend(
@@ -120,6 +131,54 @@ impl Carried {
             node_image: Some(status.node_image.clone()).filter(|image| !image.is_empty()),
             restart: status.restart.clone(),
             formed: status.formed,
+        }
+    }
+}
+
+/// Incidents of one kind. They stay after the cluster has recovered.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Incidents {
+    /// How many there were in the life of the cluster.
+    pub total: i64,
+    /// The last eight, oldest first.
+    #[schemars(length(max = 8))]
+    pub recent: Vec<Incident>,
+}
+
+/// One data loss or OOM kill.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Incident {
+    /// When it happened or was detected, in RFC 3339 format.
+    pub at: String,
+    /// The id of the killed container, or the boot id of the process that serves after the loss.
+    pub id: String,
+    /// What happened.
+    pub message: String,
+}
+
+/// A shard's primary process, as it was last seen.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase", default)]
+pub struct LastServed {
+    /// Number of the shard.
+    pub shard: i32,
+    /// The random id of the process, which is new at each start.
+    pub boot_id: String,
+    /// Its replication offset; a change alone is not written.
+    pub offset: i64,
+    /// Its number of keys; small changes are not written.
+    pub keys: i64,
+}
+
+impl LastServed {
+    pub(crate) fn of(shard: u16, primary: &NodeState) -> Self {
+        Self {
+            shard: i32::from(shard),
+            boot_id: primary.boot_id.clone(),
+            offset: i64::try_from(primary.offset).unwrap_or(i64::MAX),
+            keys: i64::try_from(primary.keys).unwrap_or(i64::MAX),
         }
     }
 }

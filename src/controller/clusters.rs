@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -265,6 +266,13 @@ fn count(
     let Some(object) = world.shelves.clusters.get(key, &key.name) else { return };
     let Some(status) = &object.status else { return };
     metrics.slots_assigned.get_or_create(&cluster).set(i64::from(status.slots.assigned));
+    for (family, incidents) in
+        [(&metrics.data_losses, &status.data_losses), (&metrics.oom_kills, &status.oom_kills)]
+    {
+        // The status holds the count, so that it outlasts this process.
+        let total = incidents.as_ref().map_or(0, |incidents| incidents.total.unsigned_abs());
+        family.get_or_create(&cluster).inner().store(total, Relaxed);
+    }
     let expiry = status.certificate.as_ref().and_then(|held| held.not_after.parse().ok());
     match expiry.map(|at: Timestamp| at.as_second() as f64) {
         Some(at) => {

@@ -11,7 +11,9 @@ use ::kube::api::DynamicObject;
 use tokio::time::timeout;
 
 use super::kube::{BRIEF_DEADLINE, fact};
+use super::ownership::is_own;
 use super::watch::ClusterKey;
+use crate::api::RedisCluster;
 use crate::observed::ObjectFact;
 use crate::resources::{Kind, nodes_name};
 use crate::world::World;
@@ -34,7 +36,7 @@ impl AddOns {
     }
 
     /// What cannot be read is left out: the apply of what is wished for tells the reason.
-    pub(super) async fn look(&mut self, world: &World, key: &ClusterKey) {
+    pub(super) async fn look(&mut self, world: &World, key: &ClusterKey, cluster: &RedisCluster) {
         if self.read_at.is_some_and(|at| self.are_absent || at.elapsed() < AGE_MAX) {
             return;
         }
@@ -44,6 +46,7 @@ impl AddOns {
                 Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
             match timeout(BRIEF_DEADLINE, api.get(&nodes_name(&key.name))).await {
                 Ok(Err(::kube::Error::Api(status))) if matches!(status.code, 403 | 404) => continue,
+                Ok(Ok(object)) if !is_own(kind, &object, cluster) => continue,
                 Ok(Ok(mut object)) => {
                     object.metadata.managed_fields = None;
                     self.facts.push(fact(kind, &object));

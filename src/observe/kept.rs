@@ -93,20 +93,18 @@ impl Shelved for PodDisruptionBudget {
 
 impl Shelved for StatefulSet {
     fn shed(&mut self) {
-        self.spec.iter_mut().for_each(|spec| spec.template.spec = None);
+        for pod in self.spec.iter_mut().filter_map(|spec| spec.template.spec.as_mut()) {
+            let containers = only_resources(std::mem::take(&mut pod.containers));
+            *pod = PodSpec { containers, ..PodSpec::default() };
+        }
     }
 }
 
 impl Shelved for Pod {
     fn shed(&mut self) {
         let PodSpec { node_name, containers, .. } = self.spec.take().unwrap_or_default();
-        let limited = containers.into_iter().filter_map(|whole| {
-            let limits = Some(whole.resources?.limits?);
-            let resources = Some(ResourceRequirements { limits, ..Default::default() });
-            Some(Container { name: whole.name, resources, ..Container::default() })
-        });
-        self.spec =
-            Some(PodSpec { node_name, containers: limited.collect(), ..PodSpec::default() });
+        let containers = only_resources(containers);
+        self.spec = Some(PodSpec { node_name, containers, ..PodSpec::default() });
         self.metadata.owner_references = None;
         self.metadata.annotations = self
             .metadata
@@ -115,12 +113,22 @@ impl Shelved for Pod {
             .and_then(|mut all| Some(BTreeMap::from([all.remove_entry(ANNOTATION_OPTIONS)?])));
         let Some(status) = &mut self.status else { return };
         if let Some(conditions) = &mut status.conditions {
-            conditions.retain(|condition| condition.type_ == "Ready");
+            conditions
+                .retain(|c| c.type_ == "Ready" || c.type_ == "PodScheduled" && c.status != "True");
         }
         if let Some(containers) = &mut status.container_statuses {
             containers.iter_mut().for_each(|container| container.volume_mounts = None);
         }
     }
+}
+
+fn only_resources(containers: Vec<Container>) -> Vec<Container> {
+    let is_set = |resources: &ResourceRequirements| *resources != ResourceRequirements::default();
+    let reduced = containers.into_iter().filter_map(|whole| {
+        let resources = Some(whole.resources.filter(is_set)?);
+        Some(Container { name: whole.name, resources, ..Container::default() })
+    });
+    reduced.collect()
 }
 
 #[cfg(test)]

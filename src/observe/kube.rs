@@ -4,18 +4,21 @@
 //! Not known here: nodes' own views, and what any fact means.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::kube::{Api, Resource, ResourceExt};
 use futures::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
-    ContainerStateTerminated, ContainerStatus, Node, PersistentVolumeClaim, Pod, Secret,
+    ContainerStateTerminated, ContainerStatus, Node, PersistentVolumeClaim, Pod, PodSpec, Secret,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use super::kept::Shelved;
+use super::ownership::is_own;
 use super::watch::{ClusterKey, Shelves};
 use super::{Memory, ObserveError};
 use crate::api::quantity;
@@ -24,10 +27,10 @@ use crate::api::{
     RedisCluster,
 };
 use crate::observed::{
-    ContainerFact, EndedContainer, MachineFact, NodeView, ObjectFact, Observed, PodFact,
-    StatefulSetFact, VolumeFact,
+    ContainerFact, EndedContainer, MachineFact, MemoryResources, NodeView, ObjectFact, Observed,
+    OomKill, PodFact, StatefulSetFact, VolumeFact,
 };
-use crate::resources::{Kind, SecretPurpose};
+use crate::resources::{AGAINST_PRUNING, Kind, SecretPurpose, claim_name, pod_name};
 use crate::world::World;
 
 /// Name of the node's container in its pod.
@@ -54,7 +57,9 @@ pub(super) fn stateful_sets(
     object: &RedisCluster,
 ) -> Vec<StatefulSetFact> {
     let uid = object.uid().unwrap_or_default();
-    shelves.stateful_sets.of(key).iter().filter_map(|set| stateful_set(set, &uid)).collect()
+    let sets = shelves.stateful_sets.of(key);
+    let own = sets.iter().filter(|set| is_own(Kind::StatefulSet, set.as_ref(), object));
+    own.filter_map(|set| stateful_set(set, &uid)).collect()
 }
 
 fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact> {
@@ -76,6 +81,7 @@ fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact>
             .and_then(|requests| requests.get("storage"))
             .map(|size| size.0.clone())
             .unwrap_or_default(),
+        memory: memory(spec.template.spec.as_ref()),
         deleting: set.meta().deletion_timestamp.is_some() || is_left_behind(set, cluster_uid),
         has_owner: !set.owner_references().is_empty(),
     })
@@ -85,11 +91,16 @@ fn stateful_set(set: &StatefulSet, cluster_uid: &str) -> Option<StatefulSetFact>
 /// Taken over it would stay, with pods that run for the former cluster or with its passwords.
 fn is_left_behind(owned: &impl ResourceExt, cluster_uid: &str) -> bool {
     let (owners, kind) = (owned.owner_references(), RedisCluster::kind(&()));
-    !owners.is_empty() && owners.iter().all(|owner| owner.kind == kind && owner.uid != cluster_uid)
+    let is_ours = |version: &str| version.starts_with(&*RedisCluster::group(&()));
+    !owners.is_empty()
+        && owners.iter().all(|o| o.kind == kind && is_ours(&o.api_version) && o.uid != cluster_uid)
 }
 
 pub(super) fn pods(shelves: &Shelves, key: &ClusterKey) -> Vec<PodFact> {
-    shelves.pods.of(key).iter().filter_map(|pod| pod_fact(pod)).collect()
+    let mut pods: Vec<_> = shelves.pods.of(key).iter().filter_map(|pod| pod_fact(pod)).collect();
+    // A copy of a pod, as for debugging, has its labels too.
+    pods.retain(|pod| pod.name == pod_name(&key.name, pod.shard, pod.ordinal));
+    pods
 }
 
 /// Pods that have gone since the last pass, as they were last seen.
@@ -113,7 +124,7 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
         machine_ip: status.and_then(|s| s.host_ip.clone()).unwrap_or_default(),
         zone: pod.labels().get(LABEL_ZONE).cloned().unwrap_or_default(),
         options: options.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
-        memory_limit_bytes: memory_limit(pod).and_then(|limit| quantity::bytes(&limit.0)),
+        memory_limit_bytes: memory(pod.spec.as_ref()).limit.as_deref().and_then(quantity::bytes),
         revision: pod.labels().get(LABEL_REVISION).cloned().unwrap_or_default(),
         template: pod.labels().get(LABEL_TEMPLATE).cloned().unwrap_or_default(),
         role_label: pod.labels().get(LABEL_ROLE).cloned().unwrap_or_default(),
@@ -126,15 +137,28 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
             .find(|c| c.name == CONTAINER)
             .map(container)
             .unwrap_or_default(),
+        oom_kills: containers.iter().flat_map(oom_kills).collect(),
         view: NodeView::NotAsked,
         incarnation: None,
         name,
     })
 }
 
-fn memory_limit(pod: &Pod) -> Option<&Quantity> {
-    let node = pod.spec.as_ref()?.containers.iter().find(|c| c.name == CONTAINER)?;
-    node.resources.as_ref()?.limits.as_ref()?.get("memory")
+/// The memory of the node's container.
+fn memory(pod: Option<&PodSpec>) -> MemoryResources {
+    let node = pod.and_then(|pod| pod.containers.iter().find(|c| c.name == CONTAINER));
+    let resources = node.and_then(|node| node.resources.as_ref());
+    let of = |amounts: Option<&BTreeMap<String, Quantity>>| Some(amounts?.get("memory")?.0.clone());
+    MemoryResources {
+        request: of(resources.and_then(|resources| resources.requests.as_ref())),
+        limit: of(resources.and_then(|resources| resources.limits.as_ref())),
+    }
+}
+
+fn oom_kills(status: &ContainerStatus) -> impl Iterator<Item = OomKill> {
+    let ends = status.last_state.iter().chain(&status.state).flat_map(|state| &state.terminated);
+    let kills = ends.filter(|end| end.reason.as_deref() == Some("OOMKilled")).filter_map(ended);
+    kills.map(|ended| OomKill { container: status.name.clone(), ended })
 }
 
 fn container(status: &ContainerStatus) -> ContainerFact {
@@ -162,7 +186,10 @@ fn ended(terminated: &ContainerStateTerminated) -> Option<EndedContainer> {
 }
 
 pub(super) fn volumes(shelves: &Shelves, key: &ClusterKey) -> Vec<VolumeFact> {
-    shelves.volumes.of(key).iter().filter_map(|claim| volume(claim)).collect()
+    let mut claims: Vec<_> = shelves.volumes.of(key).iter().filter_map(|c| volume(c)).collect();
+    // A clone of a claim, as for a backup, has its labels too.
+    claims.retain(|claim| claim.name == claim_name(&key.name, claim.shard, claim.ordinal));
+    claims
 }
 
 fn volume(claim: &PersistentVolumeClaim) -> Option<VolumeFact> {
@@ -193,17 +220,20 @@ fn storage(amounts: Option<&BTreeMap<String, Quantity>>) -> u64 {
     size.and_then(|size| quantity::bytes(&size.0)).unwrap_or_default()
 }
 
-pub(super) fn objects(shelves: &Shelves, key: &ClusterKey) -> Vec<ObjectFact> {
-    let mut facts = Vec::new();
-    let accounts = shelves.accounts.of(key);
-    facts.extend(accounts.iter().map(|o| fact(Kind::ServiceAccount, o.as_ref())));
-    let config_maps = shelves.config_maps.of(key);
-    facts.extend(config_maps.iter().map(|o| fact(Kind::ConfigMap, o.as_ref())));
-    facts.extend(shelves.services.of(key).iter().map(|o| fact(Kind::Service, o.as_ref())));
-    let policies = shelves.network_policies.of(key);
-    facts.extend(policies.iter().map(|o| fact(Kind::NetworkPolicy, o.as_ref())));
-    let budgets = shelves.budgets.of(key);
-    facts.extend(budgets.iter().map(|o| fact(Kind::PodDisruptionBudget, o.as_ref())));
+pub(super) fn objects(
+    shelves: &Shelves,
+    key: &ClusterKey,
+    cluster: &RedisCluster,
+) -> Vec<ObjectFact> {
+    fn own<K: Shelved>(kind: Kind, all: Vec<Arc<K>>, cluster: &RedisCluster) -> Vec<ObjectFact> {
+        let own = all.iter().filter(|object| is_own(kind, object.as_ref(), cluster));
+        own.map(|object| fact(kind, object.as_ref())).collect()
+    }
+    let mut facts = own(Kind::ServiceAccount, shelves.accounts.of(key), cluster);
+    facts.extend(own(Kind::ConfigMap, shelves.config_maps.of(key), cluster));
+    facts.extend(own(Kind::Service, shelves.services.of(key), cluster));
+    facts.extend(own(Kind::NetworkPolicy, shelves.network_policies.of(key), cluster));
+    facts.extend(own(Kind::PodDisruptionBudget, shelves.budgets.of(key), cluster));
     facts
 }
 
@@ -215,6 +245,7 @@ pub(super) fn fact<K: ResourceExt + Serialize>(kind: Kind, object: &K) -> Object
         applied_hash: applied_hash(object),
         has_owner: !object.owner_references().is_empty(),
         is_left_behind: false,
+        resists_pruning: AGAINST_PRUNING.iter().all(|(k, _)| object.annotations().contains_key(*k)),
         keys: Vec::new(),
         live: serde_json::to_value(object).unwrap_or_default(),
     }
@@ -431,8 +462,9 @@ mod tests {
     #[test]
     fn a_secret_that_something_else_owns_is_not_left_behind() {
         let owned_by = |kind: &str, uid: &str| {
+            let version = "holdfast.dev/v1alpha1";
             let owner =
-                serde_json::json!({"apiVersion": "v1", "kind": kind, "name": "", "uid": uid});
+                serde_json::json!({"apiVersion": version, "kind": kind, "name": "", "uid": uid});
             let secret = serde_json::json!({"metadata": {"ownerReferences": [owner]}});
             secret_fact(&serde_json::from_value(secret).unwrap(), "present").is_left_behind
         };

@@ -20,7 +20,9 @@ use holdfast_wire::state::{BootState, NodeState};
 use k8s_openapi::api::core::v1::Secret;
 
 use super::add_ons::AddOns;
+use super::obstacles::Obstacles;
 use super::references::SecretFacts;
+use crate::api::LastServed;
 use crate::observed::{Incarnation, NodeView, ObjectFact, Observed, PodFact};
 use crate::resources::SecretPurpose;
 
@@ -70,6 +72,9 @@ pub struct Memory {
     references: BTreeMap<String, (Option<SecretFacts>, Instant)>,
     users: Option<(Option<ObjectFact>, Instant)>,
     pub(super) add_ons: AddOns,
+    pub(super) obstacles: Obstacles,
+    /// For each shard the last two processes that owned slots, the newer one last.
+    served: BTreeMap<u16, Vec<LastServed>>,
     /// The zone of each machine; empty for one without.
     pub(super) zones: BTreeMap<String, String>,
     late: LateAnswers,
@@ -183,6 +188,7 @@ impl Memory {
         for pod in &mut observed.pods {
             self.note_ended_container(pod);
             self.learn_life(pod, now);
+            self.note_served(pod);
             pod.incarnation = self.lives.get(&pod.uid).map(|life| life.incarnation.clone());
             // A view names every other node, and is of no use once the pod is gone.
             let view = std::mem::replace(&mut pod.view, NodeView::NotAsked);
@@ -191,6 +197,16 @@ impl Memory {
         }
         self.forget_settled(observed);
         observed.departed = self.departed(observed);
+        observed.served = self.served.values().flatten().cloned().collect();
+    }
+
+    fn note_served(&mut self, pod: &PodFact) {
+        let serves = |state: &&NodeState| state.boot == BootState::Ready && !state.slots.is_empty();
+        let Some(state) = pod.view.state().filter(serves) else { return };
+        let processes = self.served.entry(pod.shard).or_default();
+        processes.retain(|process| process.boot_id != state.boot_id);
+        processes.drain(..processes.len().saturating_sub(1));
+        processes.push(LastServed::of(pod.shard, state));
     }
 
     fn note_ended_container(&mut self, pod: &PodFact) {

@@ -9,7 +9,7 @@ use super::objects::needs_finalizer;
 use super::step::Step;
 use super::waiting::WaitingFor;
 use crate::api::DeletionPolicy;
-use crate::observed::Observed;
+use crate::observed::{ObjectFact, Observed};
 use crate::resources::Kind;
 use crate::validate::ValidatedCluster;
 
@@ -63,11 +63,13 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
 /// What it takes until all that the operator has made has an owner, or nothing of it has one.
 pub(super) fn owner_changes(observed: &Observed, is_owned: bool) -> Vec<Step> {
     let sets = observed.stateful_sets.iter().filter(|set| !set.deleting);
-    let sets = sets.map(|s| (Kind::StatefulSet, &s.name, &s.uid, &s.applied_hash, s.has_owner));
-    let rest =
-        observed.objects.iter().map(|o| (o.kind, &o.name, &o.uid, &o.applied_hash, o.has_owner));
-    sets.chain(rest)
-        .filter(|(.., applied_hash, has_owner)| !applied_hash.is_empty() && *has_owner != is_owned)
+    let sets = sets.filter(|set| set.has_owner != is_owned);
+    let sets = sets.map(|set| (Kind::StatefulSet, &set.name, &set.uid, &set.applied_hash));
+    // Secrets with passwords are never applied again, so they get their annotations here.
+    let is_prunable = |o: &ObjectFact| o.kind == Kind::Secret && !o.has_owner && !o.resists_pruning;
+    let rest = observed.objects.iter().filter(|o| o.has_owner != is_owned || is_prunable(o));
+    sets.chain(rest.map(|o| (o.kind, &o.name, &o.uid, &o.applied_hash)))
+        .filter(|(.., applied_hash)| !applied_hash.is_empty())
         .map(|(kind, name, uid, ..)| Step::SetOwner {
             kind,
             name: name.clone(),

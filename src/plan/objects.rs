@@ -2,7 +2,8 @@
 //!
 //! Identity, network, configuration and budgets come before StatefulSets. An object is applied
 //! when its wish has changed, or when somebody else has changed what the operator wants.
-//! Nothing is applied while a Secret of a former object of this name is still there.
+//! The observation holds only the cluster's own objects; a name that another object has is left to
+//! it. Nothing is applied while a Secret of a former object of this name is still there.
 //! Not known here: the number of pods that a shard may shrink to (`replicas.rs`), and when a
 //! StatefulSet may go (`scale.rs`).
 
@@ -10,9 +11,9 @@ use std::collections::BTreeMap;
 
 use super::replicas::pods_wished;
 use super::step::Step;
-use super::{Context, Plan, deletion, memory, volumes};
+use super::{Context, Plan, deletion, volumes};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretKey};
-use crate::observed::{CertificateFact, ObjectFact};
+use crate::observed::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
     Kind, Object, SecretPurpose, foundations, is_within, lacks_tls, pod_of_external, stateful_set,
     users, users_name, users_text,
@@ -70,9 +71,7 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     let mut shards: BTreeMap<u16, u16> = context.shards.iter().map(|s| (*s, new_pods)).collect();
     shards.extend(observed.stateful_sets.iter().map(|set| (set.shard, set.replicas)));
     let waits_for_tls = waits_for_certificate(context, plan);
-    let held_back = memory::held_back(context.cluster, observed);
-    let wished =
-        foundations(held_back.as_ref().unwrap_or(context.cluster), context.cluster_id, &shards);
+    let wished = foundations(context.cluster, context.cluster_id, &shards);
     for object in wished.iter().filter(|object| !waits_for_tls || object.kind != Kind::ConfigMap) {
         let fact = observed
             .objects
@@ -86,6 +85,32 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     prune(context, &wished, plan);
     for shard in context.shards.iter().filter(|_| !waits_for_tls) {
         apply_stateful_set(context, *shard, plan);
+    }
+    respect_taken_names(context, plan);
+}
+
+/// What the cluster did not create is never written to. A new cluster gets no pods meanwhile: they
+/// would run with somebody else's ConfigMap, Secret or ServiceAccount.
+fn respect_taken_names(context: &Context<'_>, plan: &mut Plan) {
+    let (cluster, observed) = (&context.cluster.name, context.observed);
+    let is_taken = |kind: Kind, name: &str| {
+        observed.taken_names.iter().any(|taken| {
+            (taken.kind, &*taken.name) == (kind, name)
+                || kind == Kind::StatefulSet && observed.stateful_sets.is_empty()
+        })
+    };
+    plan.steps.retain(|step| match step {
+        Step::Apply(object) => !is_taken(object.kind, &object.name),
+        Step::CreateSecret(purpose) => !is_taken(Kind::Secret, &purpose.secret_name(cluster)),
+        _ => true,
+    });
+    for TakenName { kind, name, why, is_certain } in &observed.taken_names {
+        let about = format!("{} {name}", kind.as_str());
+        if *is_certain {
+            plan.wait(super::WaitingFor::NameConflict, &about, why.clone());
+        } else {
+            plan.wait(super::WaitingFor::NameLookup, &about, why.clone());
+        }
     }
 }
 
@@ -132,14 +157,6 @@ fn differs(object: &Object, fact: &ObjectFact) -> bool {
     fact.applied_hash != object.hash || !is_within(&object.manifest, &fact.live)
 }
 
-/// What somebody else has made stays, whatever its labels are.
-fn is_own(context: &Context<'_>, fact: &ObjectFact) -> bool {
-    let owners = fact.live["metadata"]["ownerReferences"].as_array();
-    owners.map_or(!fact.applied_hash.is_empty(), |owners| {
-        owners.iter().any(|owner| owner["uid"] == context.cluster.uid.as_str())
-    })
-}
-
 /// Budgets and outer addresses of shards that are gone, and what is no longer wished for.
 fn prune(context: &Context<'_>, wished: &[Object], plan: &mut Plan) {
     for fact in &context.observed.objects {
@@ -157,7 +174,7 @@ fn prune(context: &Context<'_>, wished: &[Object], plan: &mut Plan) {
             }),
             _ => false,
         };
-        if may_go && !is_wished && is_own(context, fact) {
+        if may_go && !is_wished {
             plan.steps.push(Step::DeleteObject {
                 kind: fact.kind,
                 name: fact.name.clone(),

@@ -4,7 +4,8 @@
 //! slot, no key and no migration, nobody believes otherwise, and every slot is served by a shard
 //! that stays. A volume goes when its pod has gone, by name and uid, where the policy says so; but
 //! none that is older than the object: a former cluster has left it, and it may hold all its data.
-//! A pod that cannot speak need not, if it never ran, or does not start and nobody knows its node.
+//! A pod that cannot speak need not, if it never ran, or is missing or does not start and nobody
+//! knows its node.
 //! Not known here: how slots leave a shard (`slots.rs`).
 
 use super::adoption::is_left_out;
@@ -50,6 +51,9 @@ fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Opt
     }
     for ordinal in 0..set.replicas {
         let Some(pod) = context.pod(set.shard, ordinal) else {
+            if is_vacant(context, set.shard, ordinal) {
+                continue;
+            }
             return Some(format!(
                 "pod {ordinal} of the shard is not there to say that it is empty"
             ));
@@ -63,6 +67,12 @@ fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Opt
         }
     }
     None
+}
+
+/// No primary is known to have lived in this missing pod. A quota may never let it be created.
+fn is_vacant(context: &Context<'_>, shard: u16, ordinal: u16) -> bool {
+    let mut primaries = context.topology.heard.values().filter(|heard| heard.primary_id.is_none());
+    primaries.all(|heard| heard.place.is_some_and(|place| place != (shard, ordinal)))
 }
 
 fn nobody_believes_in(context: &Context<'_>, id: holdfast_wire::id::NodeId) -> bool {

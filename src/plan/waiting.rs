@@ -43,7 +43,7 @@ pub enum WaitingFor {
     NoReplica,
     /// A person, since `update.primary` is `Supervised`.
     Approval,
-    /// A person, since the shards that stay could not hold the data.
+    /// A person, since the data would not fit: into fewer shards, or into less memory.
     NoRoom,
     /// A person, since `rebalance.policy` is `Manual` and a shard has no slots.
     Rebalance,
@@ -61,6 +61,10 @@ pub enum WaitingFor {
     Deletion,
     /// A person, since `deletionPolicy` is `Protect`.
     Protected,
+    /// A person, since an object that the cluster needs exists and is not its own.
+    NameConflict,
+    /// The API server, to say whether a name is free.
+    NameLookup,
 }
 
 /// One thing that is waited for.

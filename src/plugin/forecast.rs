@@ -11,9 +11,10 @@ use serde::Serialize;
 
 use super::table::bytes;
 use crate::api::{RebalancePolicy, RedisCluster, RedisClusterSpec, quantity, violated_rules};
+use crate::plan::memory::exceeds;
 use crate::plan::{are_too_uneven, even_shares};
 use crate::resources::revision;
-use crate::validate::{Defaults, InvalidSpec, ValidatedCluster, sift};
+use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, sift};
 
 /// What a source gives in a second while clients write, in bytes; see docs/measurements.md.
 const BYTES_A_SECOND: u64 = 20 << 20;
@@ -132,7 +133,41 @@ fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
     if let Some(room) = room.filter(|room| wish.shards < cluster.spec.shards && *room < used) {
         all.insert(format!("the shards that stay hold {}, not {}", bytes(room), bytes(used)));
     }
-    all.into_iter().map(|why| format!("it will be refused: {why}")).collect()
+    let refused = all.into_iter().map(|why| format!("it will be refused: {why}"));
+    refused.chain(memory_notes(cluster, &wish)).collect()
+}
+
+/// What the operator will make of the memory settings. The status has each shard's size to within
+/// a quarter, so data that comes close is mentioned too.
+fn memory_notes(cluster: &RedisCluster, next: &ValidatedCluster) -> Vec<String> {
+    let (now, _) = sifted(cluster);
+    let Some(max) = next.room_bytes() else {
+        let unbounded = "the nodes will have no maxmemory unless a LimitRange sets a memory limit";
+        return Vec::from_iter(now.room_bytes().map(|_| unbounded.to_owned()));
+    };
+    let mut notes = Vec::new();
+    if next.max_memory_bytes.is_some_and(|asked| asked > max) {
+        notes
+            .push(format!("maxmemory will be {}, {SAFE_PERCENT}% of the memory limit", bytes(max)));
+    }
+    let backlog = |spec: &ValidatedCluster| spec.config.backlog_bytes().unwrap_or_default();
+    let growth = backlog(next).saturating_sub(backlog(&now));
+    let room = max.saturating_sub(growth);
+    let limit = next.memory_limit_bytes().unwrap_or(u64::MAX);
+    let shrinks = room < now.room_bytes().unwrap_or(u64::MAX)
+        || limit < now.memory_limit_bytes().unwrap_or(u64::MAX);
+    let shards = cluster.status.iter().flat_map(|status| &status.shard_status);
+    let largest = shards.map(|shard| shard.used_bytes.unsigned_abs()).max().unwrap_or_default();
+    let used = largest / u64::from(next.shards.max(now.shards)) * u64::from(now.shards);
+    if shrinks && exceeds(used + used / 4, room) {
+        let how = if exceeds(used, room) { "will" } else { "may" };
+        let what = match next.evict_down_to_bytes {
+            Some(accepted) if accepted <= room => format!("the nodes {how} evict or refuse writes"),
+            _ => format!("the memory change {how} be held back"),
+        };
+        notes.push(format!("{what}: a shard holds {}, with room for {}", bytes(used), bytes(room)));
+    }
+    notes
 }
 
 fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
@@ -228,6 +263,23 @@ mod tests {
         assert_eq!(small.pods_to_replace, 4);
         assert!(small.notes[0].contains("refused: the shards that stay hold 12"), "{small}");
         assert!(to(json!({"shards": 3, "maxMemory": "auto"})).notes[0].contains("spec.maxMemory"));
+    }
+
+    #[test]
+    fn a_memory_change_below_the_data_is_announced() {
+        let notes = |cluster: &RedisCluster, spec| {
+            forecast(cluster, serde_json::from_value(spec).unwrap()).notes.join("; ")
+        };
+        let mut cluster = three_shards();
+        let limited = |shards: u16, memory: &str| json!({"shards": shards, "resources": {"limits": {"memory": memory}}});
+        assert!(notes(&cluster, limited(3, "4Gi")).contains("will be held back: a shard holds 5."));
+        assert!(notes(&cluster, limited(3, "8Gi")).contains("may be held back"));
+        assert_eq!(notes(&cluster, limited(3, "16Gi")), "");
+        assert_eq!(notes(&cluster, limited(12, "4Gi")), "", "the new shards make room");
+        let lower = json!({"shards": 3, "maxMemory": "1gb"});
+        assert!(notes(&cluster, lower.clone()).contains("will be held back"));
+        cluster.annotations_mut().insert(crate::api::ANNOTATION_EVICT.into(), "1Gi".into());
+        assert!(notes(&cluster, lower).contains("the nodes will evict"));
     }
 
     /// The story: an update of every pod was told to be done at once.

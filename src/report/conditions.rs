@@ -9,8 +9,11 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::Outcome;
 use super::agreement::first_difference;
+use super::capacity::disk_fault;
+use super::incidents::History;
 use crate::api::conditions::ConditionType;
 use crate::observed::{CertificateFact, Observed};
+use crate::plan::memory::Settings;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, Waiting, WaitingFor};
 use crate::resources::{configuration, users_text};
@@ -30,6 +33,8 @@ pub(super) struct Facts<'f, 'a> {
     pub(super) observed: &'f Observed,
     pub(super) plan: &'f Plan,
     pub(super) topology: &'f Topology<'a>,
+    pub(super) memory: &'f Settings,
+    pub(super) history: &'f History,
     pub(super) formed: bool,
     /// What keeps the cluster from being ready; `None` when nothing does.
     pub(super) difference: Option<String>,
@@ -37,7 +42,8 @@ pub(super) struct Facts<'f, 'a> {
 
 impl<'f, 'a> Facts<'f, 'a> {
     pub(super) fn new(
-        cluster: &'f ValidatedCluster,
+        memory: &'f Settings,
+        history: &'f History,
         observed: &'f Observed,
         plan: &'f Plan,
         outcome: &Outcome,
@@ -47,13 +53,18 @@ impl<'f, 'a> Facts<'f, 'a> {
         // Where nobody gives load balancers there will never be an address, and the cluster serves
         // all the same.
         let matters = |waiting: &&Waiting| waiting.reason != WaitingFor::ExternalAddress;
-        let difference = first_difference(cluster, observed, topology)
+        let cluster = &memory.cluster;
+        let failure = |(step, why): &(Step, String)| format!("failed to {step}: {why}");
+        let is_apply = |(step, _): &&(Step, String)| matches!(step, Step::Apply(_));
+        // A cause says more than the missing pods and slots that follow from it.
+        let difference = (observed.obstacles.first().map(ToString::to_string))
+            .or_else(|| outcome.failed.iter().find(is_apply).map(failure))
+            .or_else(|| disk_fault(topology, |_| true))
+            .or_else(|| first_difference(cluster, observed, topology))
             .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
-            .or_else(|| {
-                outcome.failed.first().map(|(step, why)| format!("failed to {step}: {why}"))
-            })
+            .or_else(|| outcome.failed.first().map(failure))
             .or_else(|| plan.steps.first().map(|step| format!("next: {step}")));
-        Self { cluster, observed, plan, topology, formed, difference }
+        Self { cluster, observed, plan, topology, memory, history, formed, difference }
     }
 
     /// All conditions, with the times at which they turned.
@@ -88,6 +99,11 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::CredentialsApplied => self.credentials_applied(),
             ConditionType::TLSReady => self.tls_ready(),
             ConditionType::StorageResizing => self.storage_resizing(),
+            ConditionType::MemorySafe => self.memory_safe(),
+            ConditionType::DiskPressure => self.disk_pressure(),
+            ConditionType::PodsBlocked => self.pods_blocked(),
+            ConditionType::DataLost => self.history.data_lost(),
+            ConditionType::OOMKilled => self.history.oom_killed(),
         };
         Verdict { kind, holds, reason, message }
     }
@@ -96,7 +112,19 @@ impl<'f, 'a> Facts<'f, 'a> {
         self.plan.waiting_on.iter().find(|waiting| reasons.contains(&waiting.reason))
     }
 
+    /// Every object that has a name which the cluster needs, and the remedy.
+    pub(super) fn name_conflicts(&self) -> Option<String> {
+        let all = self.plan.waiting_on.iter().filter(|w| w.reason == WaitingFor::NameConflict);
+        let named: Vec<String> = all.take(8).map(ToString::to_string).collect();
+        let remedy = "The operator changes only what it has created: remove or rename each, or \
+                      give the cluster another name";
+        (!named.is_empty()).then(|| format!("{}. {remedy}", named.join("; ")))
+    }
+
     fn ready(&self) -> Judgement {
+        if let Some(message) = self.name_conflicts() {
+            return (false, "Blocked", message);
+        }
         match &self.difference {
             None => yes("AllViewsAgree", "every node's own view is as wished"),
             Some(difference) => match self.waiting(NEEDS_A_PERSON) {
@@ -107,10 +135,12 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 
     fn available(&self) -> Judgement {
-        if self.topology.is_covered() {
-            yes("AllSlotsServed", "every slot is served")
-        } else {
-            no("SlotsNotServed", "some slots are not served")
+        if !self.topology.is_covered() {
+            return no("SlotsNotServed", "some slots are not served");
+        }
+        match disk_fault(self.topology, |member| !member.slots.is_empty()) {
+            Some(message) => (false, "DiskWriteFailed", message),
+            None => yes("AllSlotsServed", "every slot is served"),
         }
     }
 
@@ -241,6 +271,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         if let Some(message) = waiting(WaitingFor::ForeignState) {
             return (true, "ForeignState", message);
         }
+        if let Some(message) = disk_fault(self.topology, |_| true) {
+            return (true, "DiskWriteFailed", message);
+        }
         no("NoRisk", "nothing that goes on could lose data")
     }
 
@@ -279,6 +312,9 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 
     fn config_applied(&self) -> Judgement {
+        if let Some(message) = self.memory.held_back.clone().filter(|_| self.memory.is_blocked) {
+            return (false, "ChangeHeldBack", message);
+        }
         let pending = self.pending_restart().join(", ");
         if !pending.is_empty() {
             return (false, "RestartPending", format!("pods are replaced for {pending}"));
@@ -371,8 +407,15 @@ impl<'f, 'a> Facts<'f, 'a> {
 }
 
 /// What can be judged whatever is wished for.
-pub(super) const OF_HEALTH: [ConditionType; 3] =
-    [ConditionType::Available, ConditionType::Degraded, ConditionType::SlotsCovered];
+pub(super) const OF_HEALTH: [ConditionType; 7] = [
+    ConditionType::Available,
+    ConditionType::Degraded,
+    ConditionType::SlotsCovered,
+    ConditionType::DiskPressure,
+    ConditionType::PodsBlocked,
+    ConditionType::DataLost,
+    ConditionType::OOMKilled,
+];
 
 /// Waiting for these is waiting for a person.
 pub(super) const NEEDS_A_PERSON: &[WaitingFor] = &[
@@ -386,6 +429,7 @@ pub(super) const NEEDS_A_PERSON: &[WaitingFor] = &[
     WaitingFor::NoSuchPod,
     WaitingFor::Fenced,
     WaitingFor::Protected,
+    WaitingFor::NameConflict,
 ];
 
 pub(super) type Judgement = (bool, &'static str, String);
@@ -394,7 +438,7 @@ fn yes(reason: &'static str, message: &str) -> Judgement {
     (true, reason, message.to_owned())
 }
 
-fn no(reason: &'static str, message: &str) -> Judgement {
+pub(super) fn no(reason: &'static str, message: &str) -> Judgement {
     (false, reason, message.to_owned())
 }
 

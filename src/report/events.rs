@@ -19,7 +19,7 @@ pub struct EventNote {
     pub note: String,
 }
 
-fn note(warning: bool, reason: &str, note: String) -> EventNote {
+pub(super) fn note(warning: bool, reason: &str, note: String) -> EventNote {
     EventNote { warning, reason: reason.to_owned(), note }
 }
 
@@ -142,8 +142,11 @@ fn of_conditions(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> 
         let is = |kind: ConditionType| condition.type_ == kind.as_str();
         let is_alarm = is(ConditionType::DataLossRisk)
             || is(ConditionType::UpdateBlocked)
-            || is(ConditionType::NoRedundancy);
-        if is_alarm && holds {
+            || is(ConditionType::NoRedundancy)
+            || is(ConditionType::DiskPressure)
+            || is(ConditionType::PodsBlocked);
+        let is_unsafe = is(ConditionType::MemorySafe) && !holds && condition.reason != "NoPods";
+        if is_alarm && holds || is_unsafe {
             events.push(note(true, &condition.reason, condition.message.clone()));
         } else if is(ConditionType::Ready) && condition.reason == "InvalidSpec" {
             events.push(note(true, "InvalidSpec", condition.message.clone()));

@@ -9,7 +9,6 @@ use holdfast_wire::state::CertificateState;
 use super::conditions::Facts;
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
 use crate::observed::CertificateFact;
-use crate::plan::memory;
 use crate::resources::users_text;
 
 /// As the schema says.
@@ -46,7 +45,7 @@ impl Facts<'_, '_> {
             let named = wished.keys().chain(has.keys());
             names.extend(named.filter(|name| wished.get(*name) != has.get(*name)));
         }
-        let waits = memory::held_back(self.cluster, self.observed).map(|_| "maxmemory".to_owned());
+        let waits = self.memory.awaits_pods.then(|| "maxmemory".to_owned());
         names.into_iter().cloned().chain(waits).collect()
     }
 

@@ -7,6 +7,7 @@
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use k8s_openapi::jiff::Timestamp;
 
+use super::capacity::disk_fault;
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use super::{Outcome, date};
 use crate::api::{Operation, RedisClusterStatus};
@@ -31,7 +32,10 @@ pub(super) fn operation(
     // What a person can do something about, before all that only follows from it.
     let causes = [NEEDS_A_PERSON, &[WaitingFor::ProofOfDeath], &[WaitingFor::Secret]];
     let cause = causes.into_iter().find_map(|reasons| facts.waiting(reasons));
-    let waited = cause.or(plan.waiting_on.first()).map(ToString::to_string);
+    let waited = (cause.map(ToString::to_string))
+        .or_else(|| facts.observed.obstacles.first().map(ToString::to_string))
+        .or_else(|| disk_fault(facts.topology, |_| true))
+        .or_else(|| plan.waiting_on.first().map(ToString::to_string));
     let failure = outcome.failed.first().map(|(step, error)| format!("failed to {step}: {error}"));
     let mut operation = Operation {
         kind: kind.to_owned(),

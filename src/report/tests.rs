@@ -5,7 +5,9 @@ use serde_json::json;
 
 use super::*;
 use crate::api::Carried;
-use crate::observed::{CertificateFact, ContainerFact, NodeView, PodFact, StatefulSetFact};
+use crate::observed::{
+    CertificateFact, ContainerFact, MemoryResources, NodeView, PodFact, StatefulSetFact,
+};
 use crate::plan::{Waiting, WaitingFor};
 use crate::validate::{Defaults, validate};
 
@@ -80,6 +82,7 @@ fn pod(ordinal: u16, state: NodeState) -> PodFact {
         is_held_up: false,
         created_at_ms: 0,
         container: ContainerFact::default(),
+        oom_kills: Vec::new(),
         view: NodeView::Answered { state: Box::new(state), for_ms: 1000 },
         incarnation: None,
     }
@@ -128,6 +131,7 @@ fn at_rest() -> World {
             revision: "r".into(),
             template: String::new(),
             volume_size: String::new(),
+            memory: MemoryResources::default(),
             deleting: false,
             has_owner: true,
         }],

@@ -13,7 +13,7 @@ use super::{
     ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, TLS_PORT, common_labels,
     metadata,
 };
-use crate::api::{ClientAuth, Fsync, PersistenceMode};
+use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
 use crate::validate::ValidatedCluster;
 
 /// Name of the ConfigMap.
@@ -45,8 +45,17 @@ pub fn configuration(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Strin
 
 /// The bytes of `maxmemory` in an object, if it is a cluster's ConfigMap and has them.
 pub fn max_memory_in(live: &Value) -> Option<u64> {
+    bytes_in(live, "maxmemory ")
+}
+
+/// The same for `repl-backlog-size`.
+pub(crate) fn backlog_in(live: &Value) -> Option<u64> {
+    bytes_in(live, "repl-backlog-size ")
+}
+
+fn bytes_in(live: &Value, prefix: &str) -> Option<u64> {
     let mut lines = live["data"][KEY].as_str()?.lines();
-    lines.find_map(|line| line.strip_prefix("maxmemory ")?.parse().ok())
+    lines.find_map(|line| quantity::size(line.strip_prefix(prefix)?.trim_matches('"')))
 }
 
 /// True when an object is a cluster's ConfigMap, and has no port for TLS.
@@ -84,6 +93,10 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     }
     if let Some(bytes) = cluster.max_memory_bytes {
         line("maxmemory", &bytes.to_string());
+        // Client buffers count against maxmemory: unbounded, one slow subscriber evicts every key.
+        if !cluster.config.live.contains_key("maxmemory-clients") {
+            line("maxmemory-clients", "10%");
+        }
     }
     for (name, value) in &cluster.config.live {
         line(name, &format!("\"{value}\""));

@@ -7,8 +7,6 @@
 //! them would not do. Traffic stays on the pod's machine, so that the node sees the client's own
 //! address. Not known here: which addresses Kubernetes gives (`plan/external.rs`).
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 
 use super::{EXTERNAL_PORT, Object, common_labels, metadata, pod_name, selector_labels};
@@ -42,11 +40,8 @@ fn service(cluster: &ValidatedCluster, pod: &str) -> Object {
     let mut selector = selector_labels(cluster);
     selector.insert(POD_NAME, pod.to_owned());
     let mut metadata = metadata(cluster, &name, &common_labels(cluster));
-    let annotations = cluster.external.annotations.iter();
-    let annotations: BTreeMap<&String, String> =
-        annotations.map(|(name, value)| (name, value.replace("{pod}", pod))).collect();
-    if !annotations.is_empty() {
-        metadata["annotations"] = json!(annotations);
+    for (name, value) in &cluster.external.annotations {
+        metadata["annotations"][name] = json!(value.replace("{pod}", pod));
     }
     let manifest = json!({
         "metadata": metadata,

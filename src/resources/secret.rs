@@ -5,6 +5,7 @@
 use serde_json::json;
 
 use super::{Kind, Object, SecretPurpose, common_labels, metadata};
+use crate::api::ANNOTATION_APPLIED;
 use crate::validate::ValidatedCluster;
 
 /// The Secret of this purpose with this password. It is created once and never applied again.
@@ -14,9 +15,8 @@ pub fn secret(cluster: &ValidatedCluster, purpose: SecretPurpose, password: &str
     // Its owner comes and goes with the policy, and its hash stays.
     let hashed = json!({"metadata": {"name": name}, "type": "Opaque"});
     let mut object = Object::new(Kind::Secret, name, hashed);
-    let annotations = object.manifest["metadata"]["annotations"].take();
     object.manifest["metadata"] = metadata;
-    object.manifest["metadata"]["annotations"] = annotations;
+    object.manifest["metadata"]["annotations"][ANNOTATION_APPLIED] = json!(object.hash);
     object.manifest["stringData"] = json!({ purpose.key(): password });
     object
 }

@@ -138,7 +138,11 @@ fn memory_settings_that_no_node_could_work_with_are_refused_by_name() {
         ("resources", limit("512"), "spec.resources.limits.memory"),
         ("resources", limit("512mb"), "spec.resources.limits.memory"),
         ("maxMemory", 512.into(), "spec.maxMemory"),
-        ("config", serde_json::json!({"repl-backlog-size": "1gb"}), "spec.config.repl-backlog-size"),
+        (
+            "config",
+            serde_json::json!({"repl-backlog-size": "1gb"}),
+            "spec.config.repl-backlog-size",
+        ),
     ] {
         let mut spec = serde_json::json!({"shards": 1, "resources": limit("1Gi")});
         spec[field] = value;

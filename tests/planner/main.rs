@@ -4,6 +4,7 @@
 
 mod crash_points;
 mod dice;
+mod hazards;
 #[cfg(feature = "local")]
 mod mutation;
 mod properties;

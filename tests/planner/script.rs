@@ -131,6 +131,8 @@ fn perform(world: &mut World, command: &str) -> String {
             world.passwords.insert(name.to_owned(), digest.to_owned());
         }
         "certificate" => world.lacks_certificate = rest == "missing",
+        "limit-range" => world.default_limit = Some(rest.to_owned()),
+        "pod-quota" => world.pod_quota = rest.parse().unwrap(),
         "keep-apart" => world.keeps_apart = true,
         "elections" => world.elections = rest == "on",
         "machines" => world.machines = rest.parse().unwrap(),
@@ -147,6 +149,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "delete" => world.deleting = true,
         "delete-in-the-foreground" => world.delete_in_the_foreground(),
         "maxmemory" => return format!("{:?}\n", world.objects.values().find_map(max_memory_in)),
+        "memory" => return memory(world),
         "pods" => return format!("{:?}\n", world.pods.keys()),
         "budgets" => return budgets(world),
         "show" => return show(world),
@@ -194,6 +197,20 @@ pub(crate) fn say(plan: &Plan) -> String {
         let _ = writeln!(text, "waiting  {:?} {waiting}", waiting.reason);
     }
     if text.is_empty() { "nothing to do, nothing to wait for\n".to_owned() } else { text }
+}
+
+/// `maxmemory`, the limits of templates and pods, and what the status says of them.
+fn memory(world: &mut World) -> String {
+    let observed = world.observe();
+    let mebibytes = |bytes: Option<u64>| bytes.map_or("none".into(), |b| format!("{}Mi", b >> 20));
+    let max = mebibytes(world.objects.values().find_map(max_memory_in));
+    let templates = observed.stateful_sets.iter().map(|set| set.memory.limit.as_deref());
+    let templates: Vec<_> = templates.map(|limit| limit.unwrap_or("none")).collect();
+    let pods: Vec<_> = observed.pods.iter().map(|pod| mebibytes(pod.memory_limit_bytes)).collect();
+    let said = conditions(world);
+    let said = said.lines().filter(|l| l.starts_with("phase") || l.starts_with("MemorySafe"));
+    let said = said.collect::<Vec<_>>().join("\n");
+    format!("maxmemory {max}, templates {}, pods {}\n{said}\n", templates.join(" "), pods.join(" "))
 }
 
 fn budgets(world: &World) -> String {

@@ -106,6 +106,10 @@ pub(crate) struct World {
     pub(crate) machines: u16,
     /// The scheduler obeys required anti-affinity, by which a wish may never come true.
     pub(crate) keeps_apart: bool,
+    /// The memory limit that a LimitRange gives pods without one.
+    pub(crate) default_limit: Option<String>,
+    /// The most pods that a ResourceQuota admits.
+    pub(crate) pod_quota: usize,
     /// The zone of each machine that has one.
     pub(crate) zones: BTreeMap<String, String>,
     /// Tag of the node image that the operator comes with.
@@ -142,6 +146,8 @@ impl World {
             elections: true,
             machines: 3,
             keeps_apart: false,
+            default_limit: None,
+            pod_quota: usize::MAX,
             zones: BTreeMap::new(),
             operators_tag: "1".into(),
             lingering: Vec::new(),
@@ -284,7 +290,7 @@ impl World {
         for (set, ordinal) in sets.iter().flat_map(|set| (0..set.replicas).map(move |o| (set, o))) {
             let shard = set.shard;
             let name = pod_name("cache", shard, ordinal);
-            if self.pods.contains_key(&name) {
+            if self.pods.contains_key(&name) || self.pods.len() >= self.pod_quota {
                 continue;
             }
             let number = self.fresh();

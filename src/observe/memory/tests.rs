@@ -38,6 +38,7 @@ fn pod(uid: &str, container: &str, state: Option<NodeState>) -> PodFact {
             None => NodeView::Silent { for_ms: 0 },
         },
         incarnation: None,
+        oom_kills: Vec::new(),
     }
 }
 

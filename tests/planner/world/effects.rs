@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use holdfast::plan::{Address, FailoverMode, Proof, Step};
-use holdfast::resources::{Kind, Object, SecretPurpose, owners, secret};
+use holdfast::resources::{Kind, Object, SecretPurpose, owners, ownership_patch, secret};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 use serde_json::{Value, json};
@@ -33,7 +33,11 @@ impl World {
                 let owners =
                     is_owned.then(|| owners("cache", &self.object().metadata.uid.unwrap()));
                 let live = self.objects.get_mut(&(*kind, name.clone())).ok_or("no such object")?;
-                live["metadata"]["ownerReferences"] = json!(owners);
+                let patch = ownership_patch(owners);
+                live["metadata"]["ownerReferences"] = patch["ownerReferences"].clone();
+                let annotations = live["metadata"]["annotations"].as_object_mut().unwrap();
+                annotations.extend(patch["annotations"].as_object().unwrap().clone());
+                annotations.retain(|_, value| !value.is_null());
             }
             Step::DeleteObject { kind, name, .. } => {
                 self.objects.remove(&(*kind, name.clone()));

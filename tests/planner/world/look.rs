@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast::api::{ANNOTATION_OPTIONS, SecretKey, quantity};
 use holdfast::observed::*;
-use holdfast::resources::Kind;
+use holdfast::resources::{AGAINST_PRUNING, Kind};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{
     BootState, MigrationState, NodeRole, NodeState, PeerState, revision_of,
@@ -25,6 +25,12 @@ fn is_ready(state: &NodeState) -> bool {
 fn name_of(template: &serde_json::Value) -> String {
     let rules = template["spec"]["affinity"]["podAntiAffinity"].as_object().into_iter().flatten();
     rules.fold("rules".to_owned(), |name, (rule, _)| name + rule)
+}
+
+fn memory_of(template: &serde_json::Value) -> MemoryResources {
+    let resources = &template["spec"]["containers"][0]["resources"];
+    let of = |part: &str| resources[part]["memory"].as_str().map(str::to_owned);
+    MemoryResources { request: of("requests"), limit: of("limits") }
 }
 
 impl World {
@@ -56,6 +62,7 @@ impl World {
                 .lacks_certificate
                 .then(|| CertificateFact::Unusable { why: "none".into() }),
             machines: self.machine_facts(),
+            ..Observed::default()
         }
     }
 
@@ -109,7 +116,7 @@ impl World {
             },
         };
         let options = pod.template["metadata"]["annotations"][ANNOTATION_OPTIONS].as_str();
-        let limit = &pod.template["spec"]["containers"][0]["resources"]["limits"]["memory"];
+        let limit = memory_of(&pod.template).limit.or(self.default_limit.clone());
         PodFact {
             name: name.to_owned(),
             shard: pod.shard,
@@ -120,7 +127,7 @@ impl World {
             machine_ip: format!("ip-of-{}", pod.machine),
             zone: self.zones.get(&pod.machine).cloned().unwrap_or_default(),
             options: options.map(|text| serde_json::from_str(text).unwrap()).unwrap_or_default(),
-            memory_limit_bytes: limit.as_str().and_then(quantity::bytes),
+            memory_limit_bytes: limit.as_deref().and_then(quantity::bytes),
             revision: pod.revision.clone(),
             template: name_of(&pod.template),
             role_label: pod.role_label.clone(),
@@ -129,6 +136,7 @@ impl World {
             is_held_up: pod.is_held_up,
             created_at_ms: pod.created_at_ms,
             container: pod.container.clone(),
+            oom_kills: Vec::new(),
             view,
             incarnation: self.memory.incarnations.get(&pod.uid).cloned(),
         }
@@ -246,6 +254,7 @@ impl World {
             revision: set.revision.clone(),
             template: name_of(&set.template),
             volume_size: set.volume_size.clone(),
+            memory: memory_of(&set.template),
             deleting: set.deleting,
             has_owner: set.has_owner,
         });
@@ -284,6 +293,7 @@ impl World {
                 .to_owned(),
             has_owner: live["metadata"]["ownerReferences"].is_array(),
             is_left_behind: live["is_left_behind"] == true,
+            resists_pruning: live["metadata"]["annotations"][AGAINST_PRUNING[0].0].is_string(),
             keys: match kind {
                 Kind::Secret => vec![live["key"].as_str().unwrap_or_default().to_owned()],
                 _ => Vec::new(),

@@ -1,0 +1,171 @@
+//! Kubernetes' own reason why a pod is not created, not scheduled or not started.
+//!
+//! Some reasons are in the pod's status. A refusal by a quota, a LimitRange or admission, and a
+//! failure to provision or mount a volume, are only in events. Those are read for objects that
+//! have been stuck for a while, a few at a time, and never for a healthy cluster.
+//! Not known here: how a reason is reported.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ::kube::Api;
+use ::kube::api::ListParams;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::events::v1::Event;
+
+use super::kept::version_of;
+use super::kube::{BRIEF_DEADLINE, within};
+use super::watch::ClusterKey;
+use crate::observed::{Observed, Obstacle, ObstacleKind, PodFact};
+use crate::world::World;
+
+/// Every pod is briefly missing, unscheduled or starting.
+const STUCK_AFTER: Duration = Duration::from_secs(8);
+
+/// Time after which an object's events are read again.
+const EVENTS_AGE_MAX: Duration = Duration::from_secs(15);
+
+/// Stuck objects that are explained; the others usually have the same reason.
+const EXPLAINED_MAX: usize = 4;
+
+/// Characters of Kubernetes' message that are passed on.
+const MESSAGE_CHARS_MAX: usize = 600;
+
+/// An object that is not getting on.
+struct Suspect {
+    kind: ObstacleKind,
+    /// Its kind and name.
+    about: String,
+    uid: String,
+    /// What its status says; without that, its events are read.
+    reason: Option<String>,
+}
+
+struct Stuck {
+    since: Instant,
+    /// The newest warning about it, and when that was read.
+    event: Option<(Option<String>, Instant)>,
+}
+
+/// What is stuck, by uid.
+#[derive(Default)]
+pub(super) struct Obstacles(BTreeMap<(String, ObstacleKind), Stuck>);
+
+impl Obstacles {
+    /// Without `may_read`, events are taken from memory.
+    pub(super) async fn look(
+        &mut self,
+        world: &World,
+        key: &ClusterKey,
+        observed: &Observed,
+        may_read: bool,
+    ) -> Vec<Obstacle> {
+        let suspects = suspects(world, key, observed);
+        self.0.retain(|(uid, kind), _| suspects.iter().any(|s| (&s.uid, &s.kind) == (uid, kind)));
+        let (mut obstacles, mut explained) = (Vec::new(), 0);
+        for Suspect { kind, about, uid, reason } in suspects {
+            let new = || Stuck { since: Instant::now(), event: None };
+            let stuck = self.0.entry((uid.clone(), kind)).or_insert_with(new);
+            if stuck.since.elapsed() < STUCK_AFTER || explained == EXPLAINED_MAX {
+                continue;
+            }
+            explained += 1;
+            let is_due = stuck.event.as_ref().is_none_or(|(_, at)| at.elapsed() >= EVENTS_AGE_MAX);
+            if reason.is_none() && is_due && may_read {
+                stuck.event = Some((newest_warning(world, key, &uid).await, Instant::now()));
+            }
+            if let Some(reason) = reason.or_else(|| stuck.event.clone()?.0) {
+                let reason = reason.chars().take(MESSAGE_CHARS_MAX).collect();
+                obstacles.push(Obstacle { kind, about, reason });
+            }
+        }
+        obstacles
+    }
+}
+
+/// Causes come before their effects: a pod is unschedulable because its claim has no volume.
+fn suspects(world: &World, key: &ClusterKey, observed: &Observed) -> Vec<Suspect> {
+    let mut suspects = Vec::new();
+    let mut add = |kind, what: &str, name: &str, uid: &str, reason| {
+        let (about, uid) = (format!("{what} {name}"), uid.to_owned());
+        suspects.push(Suspect { kind, about, uid, reason });
+    };
+    let pod_at = |place| observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == place);
+    for set in observed.stateful_sets.iter().filter(|set| !set.deleting) {
+        if (0..set.replicas).any(|ordinal| pod_at((set.shard, ordinal)).is_none()) {
+            add(ObstacleKind::PodRefused, "StatefulSet", &set.name, &set.uid, None);
+        }
+    }
+    let is_waiting =
+        |pod: &&PodFact| !pod.deleting && (pod.container.running_id.is_empty() || pod.is_held_up);
+    for pod in observed.pods.iter().filter(is_waiting) {
+        let Some(live) = world.shelves.pods.get(key, &pod.name) else { continue };
+        let mut claims = observed.volumes.iter().filter(|claim| claim.capacity_bytes == 0);
+        if let Some(claim) = claims.find(|c| (c.shard, c.ordinal) == (pod.shard, pod.ordinal)) {
+            let what = "PersistentVolumeClaim";
+            add(ObstacleKind::VolumeUnavailable, what, &claim.name, &claim.uid, None);
+        }
+        if pod.machine.is_empty() {
+            add(ObstacleKind::Unschedulable, "Pod", &pod.name, &pod.uid, unscheduled(&live));
+        } else {
+            add(ObstacleKind::ContainerNotRunning, "Pod", &pod.name, &pod.uid, not_running(&live));
+        }
+    }
+    suspects
+}
+
+fn sentence(reason: Option<&String>, message: Option<&String>) -> Option<String> {
+    let parts: Vec<&str> = [reason, message].into_iter().flatten().map(|s| s.trim()).collect();
+    (!parts.is_empty()).then(|| parts.join(": "))
+}
+
+fn unscheduled(pod: &Pod) -> Option<String> {
+    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    let scheduled = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False")?;
+    sentence(scheduled.reason.as_ref(), scheduled.message.as_ref())
+}
+
+fn not_running(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses);
+    let waiting = containers.flatten().find_map(waiting);
+    waiting.or_else(|| sentence(status.reason.as_ref(), status.message.as_ref()))
+}
+
+/// `None` for the reasons that every start has: what holds those up is in the pod's events.
+fn waiting(container: &ContainerStatus) -> Option<String> {
+    let waiting = container.state.as_ref()?.waiting.as_ref()?;
+    let reason = waiting.reason.as_ref()?;
+    let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let why = match (reason.as_str(), last) {
+        ("ContainerCreating" | "PodInitializing", _) => return None,
+        ("CrashLoopBackOff", Some(last)) => {
+            let how = last.reason.as_deref().unwrap_or("Error");
+            format!("{reason}: it ended with {how}, exit code {}", last.exit_code)
+        }
+        _ => sentence(Some(reason), waiting.message.as_ref())?,
+    };
+    Some(format!("container {}: {why}", container.name))
+}
+
+async fn newest_warning(world: &World, key: &ClusterKey, uid: &str) -> Option<String> {
+    let api: Api<Event> = Api::namespaced(world.client.clone(), &key.namespace);
+    let about = ListParams::default().fields(&format!("regarding.uid={uid}"));
+    let events = match within(BRIEF_DEADLINE, "events", api.list(&about)).await {
+        Ok(events) => events.items,
+        Err(error) => {
+            tracing::warn!(%error, "The reason why a pod does not start is not known.");
+            return None;
+        }
+    };
+    // A claim without any StorageClass is reported as Normal.
+    let is_warning = |event: &&Event| {
+        event.type_.as_deref() == Some("Warning")
+            || event.reason.as_deref() == Some("FailedBinding")
+    };
+    // A success after the warning ends it, and a warning that is repeated gets a new version.
+    let ends_warning = |event: &&Event| event.reason.as_deref() == Some("SuccessfulCreate");
+    let relevant = events.iter().filter(|event| is_warning(event) || ends_warning(event));
+    let newest = relevant.max_by_key(|event| version_of(*event)).filter(is_warning)?;
+    sentence(newest.reason.as_ref(), newest.note.as_ref())
+}

@@ -1,0 +1,159 @@
+//! Which Kubernetes objects are this cluster's own, and who holds a name that it needs.
+//!
+//! The watches see only objects with the cluster's label, and server-side apply takes over whatever
+//! has the name. So before an object is applied for the first time, its name is looked up.
+//! Not known here: what is done about a conflict (`plan/objects.rs`).
+
+use ::kube::api::{DynamicObject, ListParams};
+use ::kube::{Api, ResourceExt};
+use futures::stream::{self, StreamExt};
+
+use super::kube::{SECRET_DEADLINE, within};
+use super::{ObserveError, Seen};
+use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
+use crate::observed::{Observed, TakenName};
+use crate::plan::{Plan, Step};
+use crate::resources::{Kind, is_child_name};
+use crate::world::World;
+
+const LOOKUPS_AT_ONCE: usize = 8;
+
+/// The annotation by which cert-manager marks a Secret with its Certificate.
+const CERTIFICATE_NAME: &str = "cert-manager.io/certificate-name";
+
+/// The operator created it for a cluster of this name. One mark may have been removed by hand. A
+/// copy has all the marks, so the name counts too.
+pub(super) fn is_own(kind: Kind, object: &impl ResourceExt, cluster: &RedisCluster) -> bool {
+    let name = cluster.name_any();
+    let label = |key: &str| object.labels().get(key).map(String::as_str);
+    let is_owned = object.owner_references().iter().any(|o| Some(&o.uid) == cluster.uid().as_ref());
+    let is_applied = object.annotations().contains_key(ANNOTATION_APPLIED);
+    let is_marked = match label(LABEL_CLUSTER) {
+        Some(other) if other != name => false,
+        Some(_) => is_applied || label("app.kubernetes.io/managed-by") == Some("holdfast"),
+        None => is_applied,
+    };
+    (is_owned || is_marked) && is_child_name(&name, kind, &object.name_any())
+}
+
+/// Looks up the names of the objects that a plan would create, and adds those that are not free to
+/// the observation. True when there is one, so that the plan must be made again.
+pub async fn check_names(world: &World, seen: &mut Seen, plan: &Plan) -> bool {
+    let mut lookups = Vec::new();
+    for step in &plan.steps {
+        match step {
+            Step::Apply(object) if !is_observed(&seen.observed, object.kind, &object.name) => {
+                let secret = object.manifest["spec"]["secretName"].as_str().map(str::to_owned);
+                lookups.push((object.kind, object.name.clone(), secret));
+            }
+            // Creation replaces nothing, but never succeeds beside a Secret that lacks the key.
+            Step::CreateSecret(purpose) => {
+                let name = purpose.secret_name(&seen.key.name);
+                if is_observed(&seen.observed, Kind::Secret, &name) {
+                    lookups.push((Kind::Secret, name, None));
+                }
+            }
+            _ => {}
+        }
+    }
+    let cluster = &*seen.object;
+    let answers = stream::iter(lookups).map(|(kind, name, secret)| async move {
+        let (is_certain, why) = match holder(world, cluster, kind, &name, secret).await {
+            Ok(why) => (true, why?),
+            Err(error) => (false, error.to_string()),
+        };
+        Some(TakenName { kind, name, why, is_certain })
+    });
+    let answers: Vec<_> = answers.buffered(LOOKUPS_AT_ONCE).collect().await;
+    seen.observed.taken_names = answers.into_iter().flatten().collect();
+    !seen.observed.taken_names.is_empty()
+}
+
+fn is_observed(observed: &Observed, kind: Kind, name: &str) -> bool {
+    match kind {
+        Kind::StatefulSet => observed.stateful_sets.iter().any(|set| set.name == name),
+        _ => observed.objects.iter().any(|fact| fact.kind == kind && fact.name == name),
+    }
+}
+
+/// Why the name is not free. `secret` is the one that cert-manager would write for a Certificate.
+async fn holder(
+    world: &World,
+    cluster: &RedisCluster,
+    kind: Kind,
+    name: &str,
+    secret: Option<String>,
+) -> Result<Option<String>, ObserveError> {
+    if let Some(found) = find(world, cluster, kind, name).await? {
+        let owner = found.owner_references().first().map(|o| format!("{} {}", o.kind, o.name));
+        let other = || Some(format!("RedisCluster {}", found.labels().get(LABEL_CLUSTER)?));
+        let other = other().filter(|_| found.annotations().contains_key(ANNOTATION_APPLIED));
+        return Ok((!is_own(kind, &found, cluster)).then(|| match owner.or(other) {
+            Some(owner) => format!("it exists and belongs to {owner}"),
+            None => "it exists and was not created by this cluster".to_owned(),
+        }));
+    }
+    let Some(secret) = secret else { return Ok(None) };
+    let found = find(world, cluster, Kind::Secret, &secret).await?;
+    let foreign = found.filter(|s| s.annotations().get(CERTIFICATE_NAME).is_none_or(|c| c != name));
+    Ok(foreign.map(|_| format!("cert-manager would overwrite the existing Secret {secret}")))
+}
+
+/// The operator may list the kinds that it watches, and get the others.
+async fn find(
+    world: &World,
+    cluster: &RedisCluster,
+    kind: Kind,
+    name: &str,
+) -> Result<Option<DynamicObject>, ObserveError> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let api: Api<DynamicObject> =
+        Api::namespaced_with(world.client.clone(), &namespace, &kind.resource());
+    let lookup = async {
+        if kind == Kind::Secret || kind.comes_with().is_some() {
+            return match api.get(name).await {
+                Err(::kube::Error::Api(status)) if status.code == 404 => Ok(None),
+                found => found.map(Some),
+            };
+        }
+        let named = ListParams::default().fields(&format!("metadata.name={name}"));
+        Ok(api.list(&named).await?.items.pop())
+    };
+    within(SECRET_DEADLINE, &format!("{} {name}", kind.as_str()), lookup).await
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Service;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_object_is_own_by_its_marks_and_its_name() {
+        let cluster: RedisCluster = serde_json::from_value(json!({
+            "metadata": {"name": "a", "uid": "u"}, "spec": {"shards": 1},
+        }))
+        .unwrap();
+        let is_own = |name: &str, label: Option<&str>, is_applied: bool, owner: Option<&str>| {
+            let map = |key: &str, value: Option<&str>| value.map(|value| json!({ key: value }));
+            let owned = |uid| json!([{"apiVersion": "v1", "kind": "K", "name": "", "uid": uid}]);
+            let service: Service = serde_json::from_value(json!({"metadata": {
+                "name": name,
+                "labels": map(LABEL_CLUSTER, label),
+                "annotations": map(ANNOTATION_APPLIED, is_applied.then_some("hash")),
+                "ownerReferences": owner.map(owned),
+            }}))
+            .unwrap();
+            is_own(Kind::Service, &service, &cluster)
+        };
+        assert!(is_own("a-nodes", Some("a"), true, Some("u")));
+        assert!(is_own("a-nodes", Some("a"), true, None), "a protected cluster's");
+        assert!(is_own("a", None, true, None), "its label was removed");
+        assert!(is_own("a", Some("a"), false, Some("u")), "its annotation was removed");
+        assert!(!is_own("a", None, false, None), "an application's");
+        assert!(!is_own("a", Some("a"), false, None), "a user's that selects the cluster");
+        assert!(!is_own("a-nodes", Some("a-nodes"), true, Some("other")), "another cluster's");
+        assert!(!is_own("a-copy", Some("a"), true, Some("u")), "a copy");
+    }
+}

@@ -1,0 +1,91 @@
+//! The conditions about what Kubernetes gives the nodes: memory, disk space, and running pods.
+//!
+//! Not known here: which memory settings are safe (`plan/memory.rs`).
+
+use holdfast_wire::state::VolumeState;
+
+use super::conditions::{Facts, Judgement, no};
+use crate::api::quantity::in_mebibytes;
+use crate::observed::ObstacleKind;
+use crate::plan::topology::{Member, Topology};
+use crate::validate::SAFE_PERCENT;
+
+/// A volume with a smaller share free is nearly full.
+const FREE_PERCENT_MIN: u64 = 15;
+
+const DISK_REMEDY: &str = "raise spec.storage.size or delete keys";
+
+impl Facts<'_, '_> {
+    pub(super) fn memory_safe(&self) -> Judgement {
+        let memory = self.memory;
+        if let Some(message) = &memory.held_back {
+            return (false, "ChangeHeldBack", message.clone());
+        }
+        let Some(max) = memory.cluster.max_memory_bytes else {
+            let message = "the nodes have no memory limit and no maxmemory, so they can grow until \
+                           the Kubernetes node runs out of memory and kills them; set \
+                           spec.resources.limits.memory";
+            // A LimitRange shows only in the pods.
+            if self.observed.pods.is_empty() {
+                return no("NoPods", "no pod exists yet that could show a memory limit");
+            }
+            return no("NoMemoryLimit", message);
+        };
+        let size = in_mebibytes(max);
+        if memory.is_capped && !memory.awaits_pods {
+            let message = format!(
+                "spec.maxMemory leaves too little of the memory limit for buffers, so maxmemory is \
+                 {size}, {SAFE_PERCENT}% of the limit; lower spec.maxMemory or raise the limit"
+            );
+            return (false, "MaxMemoryCapped", message);
+        }
+        (true, "MaxMemorySet", format!("maxmemory is {size}"))
+    }
+
+    pub(super) fn disk_pressure(&self) -> Judgement {
+        if let Some(message) = disk_fault(self.topology, |_| true) {
+            return (true, "DiskWriteFailed", message);
+        }
+        let members = self.topology.members.values().filter(|_| self.cluster.storage.is_some());
+        let short = members.filter_map(|member| {
+            let VolumeState { capacity_bytes, available_bytes, rewrite_bytes } =
+                member.state.volume?;
+            let why = if available_bytes < capacity_bytes / 100 * FREE_PERCENT_MIN {
+                format!("less than {FREE_PERCENT_MIN}% free")
+            } else if available_bytes < rewrite_bytes {
+                "no room for the next snapshot or append-only file rewrite".to_owned()
+            } else {
+                return None;
+            };
+            Some(format!("the volume of {} has {why}; {DISK_REMEDY}", member.pod.name))
+        });
+        match short.min() {
+            Some(message) => (true, "VolumeNearlyFull", message),
+            None => no("EnoughSpace", "no node reports a disk error or a nearly full volume"),
+        }
+    }
+
+    pub(super) fn pods_blocked(&self) -> Judgement {
+        let Some(obstacle) = self.observed.obstacles.first() else {
+            return no("NoPodBlocked", "Kubernetes reports no reason why a pod cannot run");
+        };
+        let reason = match obstacle.kind {
+            ObstacleKind::PodRefused => "PodRefused",
+            ObstacleKind::VolumeUnavailable => "VolumeUnavailable",
+            ObstacleKind::Unschedulable => "Unschedulable",
+            ObstacleKind::ContainerNotRunning => "ContainerNotRunning",
+        };
+        (true, reason, obstacle.to_string())
+    }
+}
+
+/// The first of these nodes that cannot write to its disk, with the error and the remedy.
+pub(super) fn disk_fault(
+    topology: &Topology<'_>,
+    counts: impl Fn(&Member<'_>) -> bool,
+) -> Option<String> {
+    let failing = topology.members.values().filter(|member| !member.state.disk_fault.is_empty());
+    let member = failing.filter(|member| counts(member)).min_by_key(|member| &member.pod.name)?;
+    let (pod, fault) = (&member.pod.name, &member.state.disk_fault);
+    Some(format!("{pod} cannot write to its volume: {fault}. If it is full, {DISK_REMEDY}"))
+}

@@ -1,0 +1,179 @@
+//! Data losses and OOM kills, which stay in the status after the cluster has recovered.
+//!
+//! Keys also go by deletion, expiry, eviction and migration, so fewer keys alone prove nothing. All
+//! of those advance the shard's replication offset, which continues across a failover and a restart
+//! from disk. A loss is a new primary process with fewer keys *and* a lower offset than the last
+//! one had, or slots that the operator reassigns empty.
+//!
+//! `status.lastServed` names the last process of each shard. It moves in the same write that
+//! records the loss, so each loss is recorded once, also across a restart of the operator.
+//! Not known here: how a cluster recovers.
+
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::conditions::{Judgement, no};
+use super::events::{EventNote, note};
+use super::{Outcome, date};
+use crate::api::{
+    ANNOTATION_ACKNOWLEDGED, Incident, Incidents, LastServed, RedisCluster, RedisClusterStatus,
+};
+use crate::observed::Observed;
+use crate::plan::topology::{Leader, Topology};
+use crate::plan::{Step, slots_text};
+
+/// As the schema says.
+const RECENT_MAX: usize = 8;
+
+/// What the status remembers, brought up to date.
+pub(super) struct History {
+    last_served: Vec<LastServed>,
+    data_losses: Incidents,
+    oom_kills: Incidents,
+    cluster: String,
+    acknowledged_until: Option<Timestamp>,
+    events: Vec<EventNote>,
+}
+
+impl History {
+    pub(super) fn new(
+        object: &RedisCluster,
+        observed: &Observed,
+        topology: &Topology<'_>,
+        outcome: &Outcome,
+    ) -> Self {
+        let standing = object.status.as_ref();
+        let acknowledged = object.annotations().get(ANNOTATION_ACKNOWLEDGED);
+        let mut history = Self {
+            last_served: standing.map(|s| s.last_served.clone()).unwrap_or_default(),
+            data_losses: standing.and_then(|s| s.data_losses.clone()).unwrap_or_default(),
+            oom_kills: standing.and_then(|s| s.oom_kills.clone()).unwrap_or_default(),
+            cluster: format!("-n {} {}", object.namespace().unwrap_or_default(), object.name_any()),
+            acknowledged_until: acknowledged.and_then(|time| time.trim().parse().ok()),
+            events: Vec::new(),
+        };
+        // The status is written rarely; the operator's own memory of the same process is newer.
+        for last in &mut history.last_served {
+            if let Some(newer) = observed.served.iter().find(|new| new.boot_id == last.boot_id) {
+                last.clone_from(newer);
+            }
+        }
+        history.note_reassigned_slots(observed, topology, outcome);
+        history.note_primaries(observed, topology, object.spec.shards);
+        history.note_oom_kills(observed);
+        history
+    }
+
+    fn note_reassigned_slots(&mut self, seen: &Observed, topology: &Topology<'_>, did: &Outcome) {
+        for step in &did.done {
+            let Step::AddSlots { on, slots, lost: true } = step else { continue };
+            let Some(member) = topology.members.get(&on.node_id) else { continue };
+            let now = LastServed::of(member.pod.shard, member.state);
+            let before = self.replace(now.clone()).filter(|before| before.boot_id != now.boot_id);
+            let had = before.map(|before| format!("; it had {} keys when last seen", before.keys));
+            let mut slots = slots_text(slots);
+            slots.truncate(200);
+            let message = format!(
+                "shard {} got slots {slots} back empty, since no copy was left{}",
+                now.shard,
+                had.unwrap_or_default()
+            );
+            // The step has its own event.
+            record(&mut self.data_losses, incident(seen.at_ms, &now.boot_id, message));
+        }
+    }
+
+    fn note_primaries(&mut self, observed: &Observed, topology: &Topology<'_>, shards: u16) {
+        let exists = |shard: i32| observed.pods.iter().any(|pod| i32::from(pod.shard) == shard);
+        self.last_served.retain(|last| last.shard < i32::from(shards) || exists(last.shard));
+        for shard in observed.stateful_sets.iter().map(|set| set.shard) {
+            let Leader::Member(primary) = topology.leader(shard) else { continue };
+            if !primary.is_serving_primary() || primary.slots.is_empty() {
+                continue;
+            }
+            let now = LastServed::of(shard, primary.state);
+            let Some(before) = self.replace(now.clone()) else { continue };
+            if before.boot_id != now.boot_id && now.keys < before.keys && now.offset < before.offset
+            {
+                let message = format!(
+                    "shard {shard} came back on {} with {} keys; it had {} keys when last seen",
+                    primary.pod.name, now.keys, before.keys
+                );
+                self.events.push(note(true, "DataLost", message.clone()));
+                record(&mut self.data_losses, incident(observed.at_ms, &now.boot_id, message));
+            }
+        }
+    }
+
+    fn replace(&mut self, now: LastServed) -> Option<LastServed> {
+        match self.last_served.binary_search_by_key(&now.shard, |last| last.shard) {
+            Ok(at) => Some(std::mem::replace(&mut self.last_served[at], now)),
+            Err(at) => {
+                self.last_served.insert(at, now);
+                None
+            }
+        }
+    }
+
+    fn note_oom_kills(&mut self, observed: &Observed) {
+        let known = self.oom_kills.recent.clone();
+        // A pod shows its last kill for as long as it lives, longer than the list may.
+        let dropped_until = known.first().filter(|_| known.len() >= RECENT_MAX).map(|old| &old.at);
+        for pod in &observed.pods {
+            for kill in &pod.oom_kills {
+                let message =
+                    format!("container {} of {} was OOM-killed", kill.container, pod.name);
+                let new = incident(kill.ended.finished_at_ms, &kill.ended.id, message);
+                if known.iter().all(|old| old.id != new.id) && dropped_until < Some(&new.at) {
+                    self.events.push(note(true, "OOMKilled", new.message.clone()));
+                    record(&mut self.oom_kills, new);
+                }
+            }
+        }
+    }
+
+    pub(super) fn data_lost(&self) -> Judgement {
+        let open = self.unacknowledged(&self.data_losses, "");
+        open.map_or(no("NoLossRecorded", "no unacknowledged data loss"), |m| (true, "KeysLost", m))
+    }
+
+    pub(super) fn oom_killed(&self) -> Judgement {
+        let remedy = "Raise its memory limit, or for a node lower spec.maxMemory. ";
+        match self.unacknowledged(&self.oom_kills, remedy) {
+            Some(message) => (true, "ContainerOOMKilled", message),
+            None => no("NoOOMKillRecorded", "no unacknowledged OOM kill"),
+        }
+    }
+
+    fn unacknowledged(&self, incidents: &Incidents, remedy: &str) -> Option<String> {
+        let Incident { at, message, .. } = incidents.recent.last()?;
+        (at.parse().ok() > self.acknowledged_until).then(|| {
+            format!(
+                "at {at}, {message}. {remedy}To clear this: kubectl annotate --overwrite \
+                 rediscluster {} {ANNOTATION_ACKNOWLEDGED}={at}",
+                self.cluster
+            )
+        })
+    }
+
+    /// Puts it into the status, and returns the events about what is new.
+    pub(super) fn write(self, status: &mut RedisClusterStatus) -> Vec<EventNote> {
+        status.last_served = self.last_served;
+        status.data_losses = Some(self.data_losses).filter(|losses| losses.total > 0);
+        status.oom_kills = Some(self.oom_kills).filter(|kills| kills.total > 0);
+        self.events
+    }
+}
+
+/// Whole seconds, so that the times sort as text.
+fn incident(at_ms: i64, id: &str, message: String) -> Incident {
+    Incident { at: date(at_ms / 1000 * 1000), id: id.to_owned(), message }
+}
+
+fn record(incidents: &mut Incidents, incident: Incident) {
+    incidents.total = incidents.total.saturating_add(1);
+    incidents.recent.push(incident);
+    incidents.recent.sort_by(|a, b| a.at.cmp(&b.at));
+    let surplus = incidents.recent.len().saturating_sub(RECENT_MAX);
+    incidents.recent.drain(..surplus);
+}

@@ -1,0 +1,299 @@
+//! What the plan and the status make of losses, full volumes, stuck pods and foreign objects.
+
+use holdfast::api::{LastServed, RedisClusterStatus};
+use holdfast::observed::*;
+use holdfast::plan::{Plan, Step, plan};
+use holdfast::report::{EventNote, Outcome, report};
+use holdfast::resources::{AGAINST_PRUNING, Kind};
+use holdfast_wire::state::{NodeState, VolumeState};
+use serde_json::{Value, json};
+
+use crate::world::World;
+
+/// A cluster with the status and the Warning events that its operator has written.
+struct Watched {
+    world: World,
+    status: RedisClusterStatus,
+    warnings: Vec<EventNote>,
+}
+
+impl Watched {
+    /// A Ready cluster with a key in every slot.
+    fn new(spec: Value) -> Self {
+        let (status, warnings) = (RedisClusterStatus::default(), Vec::new());
+        let mut watched = Self { world: World::new(spec), status, warnings };
+        watched.until_ready();
+        watched.world.write();
+        watched.reconcile(|_| ());
+        watched.warnings.clear();
+        watched
+    }
+
+    /// One reconcile of an observation that is changed first.
+    fn reconcile(&mut self, change: impl Fn(&mut Observed)) -> Plan {
+        let world = &mut self.world;
+        let (mut object, cluster, mut observed) =
+            (world.object(), world.cluster(), world.observe());
+        change(&mut observed);
+        object.status = Some(self.status.clone());
+        let plan = plan(&cluster, &observed);
+        let done = plan.steps.iter().filter(|step| world.carry_out(step).is_ok()).cloned();
+        let outcome = Outcome { done: done.collect(), failed: Vec::new() };
+        let report = report(&object, &cluster, &observed, &plan, &outcome);
+        self.status = report.status;
+        self.warnings.extend(report.events.into_iter().filter(|event| event.warning));
+        world.tick();
+        plan
+    }
+
+    fn until_ready(&mut self) {
+        let is_ready = (0..200).any(|_| {
+            self.reconcile(|_| ());
+            self.status.phase == "Ready"
+        });
+        assert!(is_ready, "{:?}", self.status.operation);
+    }
+
+    /// As `True Reason: message`.
+    fn condition(&self, kind: &str) -> String {
+        let found = self.status.conditions.iter().find(|c| c.type_ == kind).unwrap();
+        format!("{} {}: {}", found.status, found.reason, found.message)
+    }
+
+    #[track_caller]
+    fn assert(&self, kind: &str, beginning: &str) {
+        let condition = self.condition(kind);
+        assert!(condition.starts_with(beginning), "{kind}={condition}");
+    }
+
+    fn warned(&self, reason: &str) -> usize {
+        self.warnings.iter().filter(|event| event.reason == reason).count()
+    }
+
+    fn losses(&self) -> i64 {
+        self.status.data_losses.as_ref().map_or(0, |losses| losses.total)
+    }
+
+    /// Does what the message of a condition says.
+    fn acknowledge(&mut self, kind: &str) {
+        let condition = self.condition(kind);
+        let (name, time) = condition.rsplit(' ').next().unwrap().split_once('=').unwrap();
+        self.world.annotations.insert(name.to_owned(), time.to_owned());
+    }
+}
+
+fn node(observed: &mut Observed, pod: usize) -> &mut NodeState {
+    let NodeView::Answered { state, .. } = &mut observed.pods[pod].view else { panic!() };
+    state
+}
+
+fn limited(shards: u16) -> Value {
+    json!({"shards": shards, "resources": {"limits": {"memory": "1Gi"}}})
+}
+
+#[test]
+fn a_shard_that_comes_back_empty_is_reported_once_and_until_it_is_acknowledged() {
+    let mut cluster = Watched::new(limited(1));
+    for round in 1..=2 {
+        cluster.world.kill("cache-0-0", false);
+        cluster.world.kill("cache-0-1", false);
+        cluster.until_ready();
+        cluster.world.restart_operator();
+        cluster.world.write();
+        cluster.until_ready();
+        assert_eq!(cluster.losses(), round);
+        cluster.assert("DataLost", "True KeysLost");
+        let condition = cluster.condition("DataLost");
+        assert!(condition.contains("it had 16384 keys"), "{condition}");
+        cluster.acknowledge("DataLost");
+        cluster.until_ready();
+        cluster.assert("DataLost", "False");
+    }
+    assert_eq!(cluster.warned("DataLost"), 2);
+}
+
+#[test]
+fn only_a_new_process_with_fewer_keys_and_a_lower_offset_is_a_loss() {
+    for (boot_id, keys, offset, is_loss) in [
+        ("new", 900, 4000, true),
+        ("new", 900, 6000, false),
+        ("new", 1000, 4000, false),
+        ("old", 0, 6000, false),
+    ] {
+        let mut cluster = Watched::new(limited(1));
+        let serve = |boot_id: &'static str, keys, offset| {
+            move |observed: &mut Observed| {
+                let primary = node(observed, 0);
+                (primary.boot_id, primary.keys, primary.offset) = (boot_id.into(), keys, offset);
+            }
+        };
+        cluster.status.last_served =
+            vec![LastServed { shard: 0, boot_id: "old".into(), offset: 10, keys: 1 }];
+        // The status is older than what the operator remembers.
+        let remembered = LastServed { shard: 0, boot_id: "old".into(), offset: 5000, keys: 1000 };
+        for _ in 0..3 {
+            cluster.reconcile(|observed| {
+                observed.served = vec![remembered.clone()];
+                serve(boot_id, keys, offset)(observed);
+            });
+        }
+        let counts = (cluster.losses(), cluster.warned("DataLost"));
+        assert_eq!(counts, (i64::from(is_loss), usize::from(is_loss)), "{boot_id} {keys} {offset}");
+    }
+}
+
+#[test]
+fn scaling_updates_and_failovers_are_no_loss() {
+    let mut cluster = Watched::new(limited(3));
+    for (field, value) in
+        [("shards", json!(4)), ("image", json!({"tag": "2"})), ("shards", json!(3))]
+    {
+        cluster.world.spec[field] = value;
+        cluster.until_ready();
+        cluster.world.kill("cache-0-0", false);
+        cluster.until_ready();
+    }
+    assert_eq!((cluster.losses(), cluster.status.last_served.len()), (0, 3));
+}
+
+#[test]
+fn each_oom_kill_is_counted_once_and_outlasts_its_pod() {
+    let mut cluster = Watched::new(limited(6));
+    let kill_all = |observed: &mut Observed| {
+        for pod in &mut observed.pods {
+            let ended = EndedContainer { id: format!("of-{}", pod.name), finished_at_ms: 9000 };
+            pod.oom_kills = vec![OomKill { container: "node".into(), ended }];
+        }
+    };
+    (0..3).for_each(|_| drop(cluster.reconcile(kill_all)));
+    cluster.until_ready();
+    let kills = cluster.status.oom_kills.clone().unwrap();
+    assert_eq!((kills.total, kills.recent.len(), cluster.warned("OOMKilled")), (12, 8, 12));
+    cluster.assert("OOMKilled", "True ContainerOOMKilled");
+    cluster.acknowledge("OOMKilled");
+    cluster.reconcile(kill_all);
+    cluster.assert("OOMKilled", "False");
+}
+
+#[test]
+fn a_volume_is_reported_before_it_is_full_and_a_full_one_is_not_ready() {
+    let mut cluster = Watched::new(json!({"shards": 1, "storage": {"size": "1Gi"}}));
+    let space = |available_bytes, rewrite_bytes| {
+        let volume = VolumeState { capacity_bytes: 1000, available_bytes, rewrite_bytes };
+        move |observed: &mut Observed| node(observed, 1).volume = Some(volume)
+    };
+    for (available, rewrite) in [(100, 0), (400, 500)] {
+        cluster.reconcile(space(600, 500));
+        cluster.assert("DiskPressure", "False");
+        cluster.reconcile(space(available, rewrite));
+        cluster.assert("DiskPressure", "True VolumeNearlyFull: the volume of cache-0-1");
+        cluster.assert("Ready", "True");
+    }
+    assert_eq!(cluster.warned("VolumeNearlyFull"), 2);
+    for (pod, available) in [(1, "True"), (0, "False DiskWriteFailed")] {
+        cluster.reconcile(|seen| node(seen, pod).disk_fault = "No space left on device".into());
+        cluster.assert("Available", available);
+        cluster.assert("DiskPressure", "True DiskWriteFailed");
+        cluster.assert("DataLossRisk", "True DiskWriteFailed");
+        cluster.assert("Ready", "False");
+        assert!(cluster.condition("Ready").contains("No space left on device"));
+    }
+    cluster.until_ready();
+}
+
+#[test]
+fn the_status_gives_the_reason_of_kubernetes_and_not_its_consequences() {
+    let mut cluster = Watched::new(limited(1));
+    (cluster.world.pod_quota, cluster.world.spec["shards"]) = (2, json!(2));
+    let (about, reason) = ("StatefulSet cache-1".into(), "exceeded quota: q".into());
+    let obstacle = Obstacle { kind: ObstacleKind::PodRefused, about, reason };
+    for _ in 0..3 {
+        cluster.reconcile(|observed| observed.obstacles = vec![obstacle.clone()]);
+    }
+    let said = "StatefulSet cache-1: exceeded quota: q";
+    cluster.assert("Ready", &format!("False NotConverged: {said}"));
+    cluster.assert("PodsBlocked", &format!("True PodRefused: {said}"));
+    assert_eq!(cluster.status.operation.as_ref().unwrap().step, said);
+    assert_eq!(cluster.warned("PodRefused"), 1);
+}
+
+#[test]
+fn a_taken_name_is_not_written_to_and_keeps_a_new_cluster_without_pods() {
+    for (is_certain, phase) in [(true, "Blocked"), (false, "Creating")] {
+        let (status, warnings) = (RedisClusterStatus::default(), Vec::new());
+        let mut cluster = Watched { world: World::new(limited(1)), status, warnings };
+        let (name, why) = ("cache-config".to_owned(), "it is an application's".to_owned());
+        let taken = TakenName { kind: Kind::ConfigMap, name: name.clone(), why, is_certain };
+        cluster.reconcile(|_| ());
+        for _ in 0..3 {
+            cluster.reconcile(|observed| observed.taken_names = vec![taken.clone()]);
+        }
+        let world = &cluster.world;
+        assert!(world.sets.is_empty() && !world.objects.contains_key(&(Kind::ConfigMap, name)));
+        assert_eq!(cluster.status.phase, phase);
+        assert_eq!(cluster.warned("NameConflict"), usize::from(is_certain));
+        cluster.until_ready();
+    }
+}
+
+#[test]
+fn no_object_is_ever_without_both_an_owner_and_the_annotations_against_pruning() {
+    let is_safe = |live: &Value| {
+        let metadata = &live["metadata"];
+        let resists = AGAINST_PRUNING.iter().all(|(key, v)| metadata["annotations"][key] == *v);
+        metadata["ownerReferences"].is_array() != resists
+    };
+    let external = json!({"external": {"type": "NodePort", "annotations": {"a": "b"}}});
+    for first in ["Protect", "Delete"] {
+        let spec = json!({"shards": 1, "deletionPolicy": first, "networking": external});
+        let mut world = Watched::new(spec).world;
+        for policy in [first, "Protect", "Delete", "Protect"] {
+            world.spec["deletionPolicy"] = json!(policy);
+            for _ in 0..5 {
+                for step in plan(&world.cluster(), &world.observe()).steps {
+                    assert!(!matches!(&step, Step::Apply(object) if !is_safe(&object.manifest)));
+                    world.carry_out(&step).unwrap();
+                    assert_eq!(world.objects.values().find(|live| !is_safe(live)), None);
+                }
+            }
+        }
+        // As version 0.1.0 left them.
+        for live in world.objects.values_mut() {
+            let annotations = live["metadata"]["annotations"].as_object_mut().unwrap();
+            annotations.retain(|key, _| !key.starts_with("argocd"));
+        }
+        let steps = plan(&world.cluster(), &world.observe()).steps;
+        steps.iter().for_each(|step| world.carry_out(step).unwrap());
+        assert!(world.objects.values().all(is_safe));
+        assert_eq!(plan(&world.cluster(), &world.observe()), Plan::default());
+    }
+}
+
+#[test]
+fn an_update_stops_before_it_promotes_a_replica_that_would_evict() {
+    let mut cluster = Watched::new(json!({"shards": 1, "maxMemory": "32Mi"}));
+    cluster.world.spec["image"] = json!({"tag": "2"});
+    let heavy = |observed: &mut Observed| {
+        if observed.pods.len() == 2 && observed.pods[1].view.state().is_some() {
+            node(observed, 1).used_bytes = 64 << 20;
+        }
+    };
+    let switches = |plan: Plan| plan.steps.iter().any(|step| matches!(step, Step::Failover { .. }));
+    assert!(!(0..40).any(|_| switches(cluster.reconcile(heavy))));
+    cluster.assert("Ready", "False Blocked: cache: the update is paused, since cache-0-1");
+    cluster.world.annotations.insert("holdfast.dev/evict-down-to".into(), "32Mi".into());
+    assert!(switches(cluster.reconcile(heavy)));
+}
+
+#[test]
+fn client_buffers_are_bounded_wherever_there_is_a_maxmemory() {
+    let bounds = |spec: Value| {
+        let world = Watched::new(spec).world;
+        let text = &world.objects[&(Kind::ConfigMap, "cache-config".into())]["data"];
+        let lines = text["holdfast.conf"].as_str().unwrap().lines();
+        lines.filter_map(|l| l.strip_prefix("maxmemory-clients ").map(str::to_owned)).collect()
+    };
+    let own = json!({"shards": 1, "maxMemory": "1Gi", "config": {"maxmemory-clients": 0}});
+    let bounds: [Vec<String>; 3] = [limited(1), own, json!({"shards": 1})].map(bounds);
+    assert_eq!(bounds, [vec!["10%"], vec!["\"0\""], vec![]]);
+}
