@@ -34,6 +34,33 @@ tests:
       - eval_time: 3m
         expr: 'count(ALERTS{alertname="HoldfastClusterUnavailable",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]
+  - name: the condition DataLost turns
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="DataLost"}', values: "0x8 1x50"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastDataLost",alertstate="firing"})', exp_samples: []}
+      - eval_time: 2m15s
+        expr: 'count(ALERTS{alertname="HoldfastDataLost",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: the condition OOMKilled turns
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="OOMKilled"}', values: "0x8 1x50"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastContainerOOMKilled",alertstate="firing"})', exp_samples: []}
+      - eval_time: 2m15s
+        expr: 'count(ALERTS{alertname="HoldfastContainerOOMKilled",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: the condition MemorySafe turns
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="MemorySafe"}', values: "1x8 0x50"}
+    promql_expr_test:
+      - {eval_time: 12m, expr: 'count(ALERTS{alertname="HoldfastMemoryUnsafe",alertstate="firing"})', exp_samples: []}
+      - eval_time: 12m30s
+        expr: 'count(ALERTS{alertname="HoldfastMemoryUnsafe",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
   - name: data could be lost
     interval: 15s
     input_series:

@@ -21,14 +21,33 @@ groups:
         expr: holdfast_condition{condition="DataLossRisk"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.name }} waits for a person, since going on could lose data."
-          description: The condition's message says what is to be decided.
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} could lose data and needs a person."
+          description: The condition's message says what to do.
       - alert: HoldfastSlotsLost
         expr: increase(holdfast_slots_lost_total[30m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} has handed out slots empty."
           description: Every copy of their keys was gone, and dataLossPolicy is ReassignEmpty.
+      - alert: HoldfastDataLost
+        expr: holdfast_condition{condition="DataLost"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A shard of {{ $labels.namespace }}/{{ $labels.name }} came back with fewer keys than it had."
+          description: The condition's message names the shard, and the command that acknowledges the loss.
+      - alert: HoldfastContainerOOMKilled
+        expr: holdfast_condition{condition="OOMKilled"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A container of {{ $labels.namespace }}/{{ $labels.name }} was OOM-killed."
+          description: The condition's message names the pod, and the command that acknowledges the kill.
+      - alert: HoldfastMemoryUnsafe
+        expr: holdfast_condition{condition="MemorySafe"} == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The memory settings of {{ $labels.namespace }}/{{ $labels.name }} are unbounded or not applied."
+          description: The condition's message names the field to change.
       - alert: HoldfastClusterDegraded
         expr: holdfast_condition{condition="Degraded"} == 1
         for: 10m
