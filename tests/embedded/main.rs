@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
 mod failing_api;
+mod foreign_objects;
 mod made_anew;
 mod operator;
 mod silent_api;

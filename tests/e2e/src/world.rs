@@ -147,6 +147,23 @@ impl World {
         API.get(&self.path_of(name))
     }
 
+    /// A condition of a cluster, as `True Reason: message`; empty while there is none.
+    pub fn condition(&self, name: &str, kind: &str) -> String {
+        let object = self.object(name).unwrap_or_default();
+        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+        conditions.find(|found| found["type"] == kind).map_or(String::new(), |found| {
+            let word = |field: &str| found[field].as_str().unwrap_or_default();
+            format!("{} {}: {}", word("status"), word("reason"), word("message"))
+        })
+    }
+
+    /// Waits until [`Self::condition`] begins like this.
+    pub fn wait_for_condition(&self, name: &str, kind: &str, beginning: &str) {
+        self.wait(&format!("{name} has {kind}={beginning}"), PATIENCE, || {
+            self.condition(name, kind).starts_with(beginning).then_some(())
+        });
+    }
+
     /// Where the API server has a cluster.
     pub fn path_of(&self, name: &str) -> String {
         format!("/apis/holdfast.dev/v1alpha1/namespaces/{}/redisclusters/{name}", self.namespace)
