@@ -1,13 +1,14 @@
 //! Persistence on the core's side: what goes to the append-only file, what waits for it, when it
 //! is rewritten, and what INFO says about all of it.
 //!
-//! At the end of each turn the effects of the turn go to the disk thread as one message. Under
-//! `appendfsync always` replies are held until the disk thread says that they are durable; while
-//! the `has-data` mark has never been set they wait for the mark (see [`mark`]).
+//! At the end of each turn the effects of the turn go to the disk thread as one message. The turn's
+//! replies are held until that thread has written them, and under `appendfsync always` until it has
+//! synced them (`held.rs`). Until the `has-data` mark is set they also wait for the [`mark`].
 //! Not known here: the disk ([`crate::disk`]), the formats (`holdfast-store`).
 
 pub mod boot;
 mod faults;
+pub(crate) mod held;
 mod info;
 pub mod load;
 pub mod mark;
@@ -19,7 +20,6 @@ pub mod set;
 
 use std::path::PathBuf;
 
-use crate::clients::ClientId;
 use crate::commands::AnswerToken;
 use crate::config::{Config, Name};
 use crate::core::Core;
@@ -31,6 +31,8 @@ use set::AofNames;
 pub use boot::{BootError as LoadError, await_adoption, load};
 pub(crate) use faults::on_file_written;
 pub use faults::refuse_write;
+use held::hold;
+pub(crate) use held::{on_synced, on_written};
 pub use info::append_info;
 pub(crate) use reload::want_reload;
 use rewrite::{Rewrite, may_rewrite, outgrown, start_rewrite};
@@ -54,7 +56,10 @@ pub struct Persistence {
     pub mark: mark::Mark,
     pub(crate) boot: boot::Boot,
     aof: Aof,
+    held: held::Held,
     size_sample: faults::SizeSample,
+    /// Offset of the last MULTI of the primary's stream.
+    pub(crate) transaction_start: u64,
 }
 
 /// The append-only file.
@@ -68,7 +73,10 @@ struct Aof {
     policy: Fsync,
     /// Offset of the log up to which the disk thread has been given everything.
     given: u64,
+    written: u64,
     synced: u64,
+    /// Sets that the disk thread has not begun yet. Until it has, its offsets are of an older log.
+    begins: u32,
     rewrite: Option<Rewrite>,
     /// A rewrite is to begin at the end of this turn, or as soon as it can.
     wanted: bool,
@@ -106,14 +114,18 @@ impl Persistence {
             save: save::SaveState::default(),
             mark: mark::Mark::default(),
             boot: boot::Boot::default(),
+            held: held::Held::default(),
             size_sample: faults::SizeSample::default(),
+            transaction_start: 0,
             aof: Aof {
                 open: false,
                 reload: Vec::new(),
                 scribe: Scribe::default(),
                 policy: Fsync::of(config),
                 given: 0,
+                written: 0,
                 synced: 0,
+                begins: 0,
                 rewrite: None,
                 wanted: false,
                 rewrite_error: None,
@@ -143,6 +155,10 @@ impl Persistence {
         self.aof.refused = None;
     }
 
+    pub(crate) fn on_begun(&mut self) {
+        self.aof.begins = self.aof.begins.saturating_sub(1);
+    }
+
     pub(crate) fn on_sizes(&mut self, bytes: u64, base_bytes: u64) {
         (self.aof.bytes, self.aof.base_bytes) = (bytes, base_bytes);
     }
@@ -161,6 +177,7 @@ impl Persistence {
     fn set_open(&mut self, offset: u64) {
         self.aof.open = true;
         self.aof.given = offset;
+        self.aof.written = offset;
         self.aof.synced = offset;
         self.aof.scribe.begin(offset);
     }
@@ -211,6 +228,10 @@ pub fn on_turn(core: &mut Core) {
     if boot::is_loading(core) {
         return;
     }
+    let policy = Fsync::of(&core.config);
+    if std::mem::replace(&mut core.persistence.aof.policy, policy) != policy {
+        core.to_disk.send(ToDisk::Fsync(policy));
+    }
     append(core);
     if core.persistence.aof.misses_changes && mark::has_effect(core) {
         put_aside(core);
@@ -236,16 +257,20 @@ fn append(core: &mut Core) {
         core.persistence.aof.given = end;
         return;
     }
-    let is_inside = is_inside_transaction(core);
+    let (complete, turn) = (complete_end(core), core.log.turn());
+    let (whole, unfinished) = turn.split_at(turn.partition_point(|at| at.range.end <= complete));
     let aof = &mut core.persistence.aof;
-    core.log.turn().iter().for_each(|entry| aof.scribe.write(&core.log, entry));
-    aof.given = end;
-    if core.config.yes(Name::AofTimestampEnabled) && !is_inside {
+    // Otherwise the scribe has the first commands of a transaction that is still open.
+    let is_due = std::mem::replace(&mut aof.given, end) < complete;
+    whole.iter().for_each(|entry| aof.scribe.write(&core.log, entry));
+    if is_due && core.config.yes(Name::AofTimestampEnabled) {
         aof.scribe.stamp(core.now_ms / 1000);
     }
-    let names = core.replication.history.names();
-    let batch = if is_inside { None } else { aof.scribe.take(names) };
-    send(core, batch, end);
+    let batch = is_due.then(|| aof.scribe.take(core.replication.history.names()));
+    unfinished.iter().for_each(|entry| aof.scribe.write(&core.log, entry));
+    if let Some(batch) = batch {
+        send(core, batch, complete);
+    }
 }
 
 fn send(core: &mut Core, batch: Option<scribe::Batch>, end: u64) {
@@ -279,38 +304,6 @@ pub fn holds_writers(core: &Core) -> bool {
     is_backlogged(core) || rewrite::holds_writers(core)
 }
 
-/// Decides whether replies wait, and for what.
-fn hold(core: &mut Core) {
-    let persistence = &core.persistence;
-    let always = persistence.aof.open && persistence.aof.policy == Fsync::Always;
-    let unmarked = persistence.mark.holds_replies();
-    let was = core.log.holds_replies();
-    core.log.hold_replies(always || unmarked || persistence.aof.failed.is_some());
-    let durable = if always { persistence.aof.synced } else { core.log.end() };
-    if !persistence.mark.is_pending() && persistence.aof.failed.is_none() {
-        release(core, durable, was);
-    }
-}
-
-fn release(core: &mut Core, durable: u64, was_holding: bool) {
-    // When replies wait no longer, `released` is beyond everything: those that wait must be woken.
-    if was_holding && (!core.log.holds_replies() || core.log.released() < durable) {
-        core.release_replies(durable);
-    } else {
-        core.log.release(durable);
-    }
-}
-
-pub(crate) fn on_synced(core: &mut Core, offset: u64) {
-    let aof = &mut core.persistence.aof;
-    // What is ahead of everything is an answer from before the log was restarted.
-    if offset <= aof.given {
-        aof.synced = aof.synced.max(offset);
-    }
-    hold(core);
-    crate::replication::on_durable(core);
-}
-
 pub(crate) fn on_sync_failed(core: &mut Core, error: String) {
     tracing::error!("{error}; nothing is acknowledged any more, the node ends");
     core.persistence.aof.failed = Some(error);
@@ -323,12 +316,10 @@ pub(crate) fn on_sync_failed(core: &mut Core, error: String) {
 pub(crate) fn on_vanished(core: &mut Core) {
     const WHY: &str = "the append only file has vanished; a new one is being written";
     tracing::error!("{WHY}");
-    if core.persistence.aof.policy == Fsync::Always {
-        // Who waits for a write to be durable must not hear that it is.
-        let waiting = core.clients.iter().filter(|client| !client.output.is_empty());
-        let waiting: Vec<ClientId> = waiting.map(|client| client.id).collect();
-        waiting.into_iter().for_each(|id| core.close(id));
-    }
+    held::abandon(core);
+    // Replies behind a full socket or a missing lease must not acknowledge a write either.
+    let owed = core.clients.iter().filter(|client| client.speaks_of_writes);
+    owed.map(|client| client.id).collect::<Vec<_>>().into_iter().for_each(|id| core.close(id));
     snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
     let aof = &mut core.persistence.aof;
     aof.rewrite = None;
@@ -408,12 +399,6 @@ pub fn cron(core: &mut Core) {
     if boot::is_loading(core) {
         return;
     }
-    let policy = Fsync::of(&core.config);
-    if policy != core.persistence.aof.policy {
-        core.persistence.aof.policy = policy;
-        core.to_disk.send(ToDisk::Fsync(policy));
-        hold(core);
-    }
     let wished = core.config.yes(Name::Appendonly);
     let aof = &mut core.persistence.aof;
     if !wished {
@@ -436,6 +421,7 @@ pub fn cron(core: &mut Core) {
     }
     mark::cron(core);
     save::cron(core);
+    held::cron(core);
     faults::publish(core);
 }
 
@@ -470,4 +456,10 @@ fn close(core: &mut Core) {
 /// stand between its MULTI and its EXEC in the log.
 pub fn is_inside_transaction(core: &Core) -> bool {
     core.clients.get(core.primary_client).is_some_and(|client| client.multi.is_some())
+}
+
+/// End of the log, without a transaction that is half received.
+fn complete_end(core: &Core) -> u64 {
+    let end = core.log.end();
+    if is_inside_transaction(core) { core.persistence.transaction_start.min(end) } else { end }
 }

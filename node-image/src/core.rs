@@ -92,6 +92,8 @@ pub struct Core {
     pub(crate) listeners: Vec<(mio::net::TcpListener, bool)>,
     /// Where clients of this machine come in by the file system (owner: the event loop).
     pub(crate) unix_socket: Option<crate::event_loop::UnixSocket>,
+    /// Host names that are being looked up (owner: resolver).
+    pub(crate) lookups: crate::resolver::Lookups,
     /// To the bus thread; nobody listens unless in cluster mode or with a control port.
     pub to_bus: Outbox<ToBus>,
     /// To the disk thread.
@@ -201,6 +203,7 @@ impl Core {
             functions: crate::functions::Functions::default(),
             listeners: Vec::new(),
             unix_socket: None,
+            lookups: crate::resolver::Lookups::default(),
             to_bus: parts.to_bus,
             to_disk: parts.to_disk,
             to_core: parts.to_core,
@@ -389,11 +392,6 @@ impl Core {
         self.current_slot = None;
     }
 
-    /// Offset that a reply written now depends on.
-    pub fn reply_after(&self) -> u64 {
-        if self.log.holds_replies() { self.log.end() } else { 0 }
-    }
-
     /// What the store does with keys whose time is over. A replica hides them until its primary
     /// says DEL; so does a primary while writes are paused, and a node that is not sure of its
     /// role or whose file is still being read.
@@ -432,16 +430,6 @@ impl Core {
         {
             client.flush_queued = true;
             self.to_flush.push(id);
-        }
-    }
-
-    /// The log is safe up to `offset`: replies that waited for it may leave.
-    pub fn release_replies(&mut self, offset: u64) {
-        self.log.release(offset);
-        let waiting: Vec<ClientId> =
-            self.clients.iter().filter(|c| !c.output.is_empty()).map(|c| c.id).collect();
-        for id in waiting {
-            self.want_flush(id);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The disk thread's vocabulary, and what the core does with its answers.
 //!
 //! ```text
-//!   core  --Append, NextIncrement, ...-->  disk thread  --Synced, WriteRefused, ...-->  core
+//!   core  --Append, NextIncrement, ...-->  disk thread  --Written, Synced, ...------->  core
 //!   bus   --Keep------------------------->    keeper    --Persisted----------------->   bus
 //!   core  --batches of entries---------->  encoder of a snapshot  --pieces----------->  core
 //! ```
@@ -74,9 +74,9 @@ pub enum ToDisk {
     },
     /// Append to the append-only file, when it is on.
     Append {
-        /// A part of the effect log; none while a transaction is half received.
+        /// A part of the effect log; none when that part changes nothing.
         batch: Option<Batch>,
-        /// Offset of the effect log at this moment.
+        /// Offset of the effect log up to which the file has everything with this batch.
         end: u64,
     },
     /// Write what came before; tells whether the file has it all (DEBUG LOADAOF).
@@ -138,6 +138,8 @@ pub enum ToDisk {
         /// Its name.
         path: PathBuf,
     },
+    /// The background fsync has ended.
+    SyncEnded,
     /// Write and sync everything that came before, answer, and end.
     Stop {
         /// Gets the result.
@@ -148,7 +150,15 @@ pub enum ToDisk {
 /// What the core hears from the disk thread and from encoders.
 #[derive(Debug)]
 pub enum FromDisk {
-    /// Everything up to this offset of the effect log is as durable as the policy wants.
+    /// Everything up to this offset of the effect log has reached the kernel. Not sent under
+    /// `appendfsync always`.
+    Written {
+        /// The offset.
+        offset: u64,
+    },
+    /// [`ToDisk::Begin`] was taken: later offsets are those of the new set.
+    Begun,
+    /// Everything up to this offset of the effect log is synced.
     Synced {
         /// The offset.
         offset: u64,
@@ -262,7 +272,7 @@ pub fn start_keeper(shared: &Shared, bus: Outbox<ToBus>) -> io::Result<Outbox<To
 /// Starts the disk thread, and the thread that measures free space.
 pub fn start(
     shared: &Arc<Shared>,
-    mailbox: Receiver<ToDisk>,
+    (own, inbox): (Outbox<ToDisk>, Receiver<ToDisk>),
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
     keeper: Outbox<ToKeeper>,
@@ -275,11 +285,13 @@ pub fn start(
         core,
         bus,
         keeper,
+        own,
+        background: thread::start_background(Arc::clone(&config))?,
         waiting_bytes: Arc::clone(&shared.stats.aof_waiting_bytes),
     };
     let run = move || {
         crate::processors::bind(&config, Name::BioCpulist);
-        thread::run(setup, &mailbox);
+        thread::run(setup, &inbox);
     };
     std::thread::Builder::new().name("disk".into()).spawn(run).map(drop)
 }
@@ -287,6 +299,8 @@ pub fn start(
 /// The core's ear for disk thread and encoders.
 pub fn on_message(core: &mut Core, message: FromDisk) {
     match message {
+        FromDisk::Written { offset } => aof::on_written(core, offset),
+        FromDisk::Begun => core.persistence.on_begun(),
         FromDisk::Synced { offset } => aof::on_synced(core, offset),
         FromDisk::Took { event, time } => core.latency.note(event, core.now_ms, time),
         FromDisk::WriteRefused(error) => core.persistence.on_write_refused(error),

@@ -368,7 +368,7 @@ impl EffectLog {
         self.end_turn();
     }
 
-    /// True while replies wait for [`EffectLog::release`] (`appendfsync always`).
+    /// True while replies wait for [`EffectLog::release`] (an append-only file is open).
     pub fn holds_replies(&self) -> bool {
         self.holds_replies
     }

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 pub use accept::{ListenError, listen, listen_at, listen_external, listen_secured};
 use mio::{Events, Poll, Token};
+pub(crate) use relisten::awaits_lookup;
 pub use relisten::listen_anew;
 pub(crate) use socket::check_output_size;
 pub use unix_socket::{UnixSocket, listen_unix, serve_unix};
@@ -259,6 +260,7 @@ impl EventLoop {
         bus::pass_on_published(core);
         core.log.end_turn();
         core.broadcast_changes();
+        aof::held::end_turn(core);
         // Who hears that a connection was ended finds it so.
         self.drop_closed(core);
         self.send_replies(core);
@@ -292,6 +294,8 @@ impl EventLoop {
 
     /// Before the process ends, replies that may leave do so.
     fn last_words(&mut self, core: &mut Core) {
+        // The disk thread's last answers release replies.
+        self.read_mailbox(core);
         leave::give_up(core);
         let waiting: Vec<ClientId> = core.clients.iter().map(|client| client.id).collect();
         for id in waiting {

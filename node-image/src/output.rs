@@ -1,7 +1,8 @@
 //! The replies of one client on their way out, in order.
 //!
-//! A queue of segments. A segment of bytes may depend on an offset of the effect log and leaves
-//! when the log has been released up to there; a promised segment leaves when its reply has come.
+//! A queue of segments. A segment of bytes may depend on a turn of the event loop and leaves when
+//! the disk has what that turn wrote (`aof/held.rs`);
+//! a promised segment leaves when its reply has come.
 //! What stands behind a segment that waits, waits too:
 //!
 //!   sealed: [bytes, after 120] [promised #7] [bytes, after 200]   open: bytes, after 200
@@ -90,7 +91,7 @@ pub struct Output {
 
 impl Output {
     /// Takes the open buffer, with at least so much room, to write replies at its end. Replies in
-    /// it that depend on another offset than `after` are sealed first, so that they do not wait
+    /// it that depend on another turn than `after` are sealed first, so that they do not wait
     /// longer than they must.
     pub fn take_open(&mut self, after: u64, room: usize) -> Vec<u8> {
         if !self.open.is_empty() && self.open_after != after {
@@ -189,20 +190,24 @@ impl Output {
         true
     }
 
-    /// The log goes on from this offset. What waited for a later one would wait for the new log to
-    /// get there, which has nothing to do with it.
-    pub fn wait_at_most(&mut self, offset: u64) {
-        self.open_after = self.open_after.min(offset);
+    /// Nothing waits for a later turn than this one any more.
+    pub fn wait_at_most(&mut self, turn: u64) {
+        self.open_after = self.open_after.min(turn);
         for segment in &mut self.sealed {
             if let Segment::Bytes { after, .. } = segment {
-                *after = offset.min(*after);
+                *after = turn.min(*after);
             }
         }
     }
 
     fn seal(&mut self) {
         if !self.open.is_empty() {
-            let bytes = std::mem::take(&mut self.open);
+            // A slow subscriber gets a segment for each turn, which must not pin a whole buffer.
+            let bytes = if self.open.len() < OPEN_BYTES / 2 {
+                self.open.drain(..).collect()
+            } else {
+                std::mem::take(&mut self.open)
+            };
             self.push_sealed(Bytes::Own(bytes), self.open_after);
         }
     }

@@ -34,8 +34,6 @@ pub mod resume;
 pub mod sync;
 pub mod wait;
 
-use std::net::{SocketAddr, ToSocketAddrs};
-
 use holdfast_cluster::{DataCopy, Held, ReplicationFacts, RoleChange};
 use holdfast_wire::slot::Slot;
 use mio::Token;
@@ -443,11 +441,4 @@ fn report(core: &mut Core) {
     core.replication.reported_ms = core.now_ms;
     core.replication.reported = fingerprint(core);
     core.to_bus.send(ToBus::Replication(facts));
-}
-
-/// Finds a primary's address. A name is looked up here and now: names come from REPLICAOF only,
-/// the cluster gives addresses.
-fn resolve(address: &PrimaryAddress) -> std::io::Result<SocketAddr> {
-    let mut found = (address.host.as_str(), address.port).to_socket_addrs()?;
-    found.next().ok_or_else(|| std::io::ErrorKind::NotFound.into())
 }

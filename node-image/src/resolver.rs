@@ -6,7 +6,10 @@
 //! answered with "nothing" and the asker may ask again. A late answer is still delivered: it is as
 //! fresh as one that was quick.
 //!
+//! The core has its own way to ask: [`Lookups`].
 //! Not known here: why a name is looked up, and what its address changes.
+
+mod lookups;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -15,6 +18,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use holdfast_wire::id::NodeId;
+
+pub use lookups::Lookups;
+pub(crate) use lookups::first_address;
 
 /// How long an asker waits before it hears "no answer".
 pub const PATIENCE_MS: u64 = 1000;

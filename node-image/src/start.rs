@@ -161,7 +161,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let to_keeper =
         disk::start_keeper(&shared, to_bus.clone()).map_err(system("start a thread"))?;
     let keeper = to_keeper.clone();
-    disk::start(&shared, disk_mailbox, to_core.clone(), to_bus.clone(), keeper)
+    disk::start(&shared, (to_disk.clone(), disk_mailbox), to_core.clone(), to_bus.clone(), keeper)
         .map_err(system("start the disk thread"))?;
     watch_signals(to_core.clone(), Arc::clone(&shared))?;
     let mut core = Core::new(Parts {

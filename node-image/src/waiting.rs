@@ -8,6 +8,7 @@
 //!   effects that the disk has not taken      -> whoever would add to them, when they are too many
 //!   the first base of the append-only file   -> whoever would write what must be durable
 //!   a large string that others read, too     -> whoever would change it and copy it for that
+//!   a host name that is being looked up      -> whoever would listen there (CONFIG SET)
 //! ```
 //!
 //! The client waits, the core never does: the event loop tries again each turn, and whatever
@@ -19,11 +20,24 @@ use crate::clients::ClientId;
 use crate::commands::{Command, Flags, KeyUse};
 use crate::core::Core;
 use crate::disk::snapshot;
+use crate::event_loop::awaits_lookup;
 use crate::{aof, keys, migration};
 
 /// True when the command must be tried again later.
 pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
-    migration::must_wait(core, id, command, args) || must_not_add(core, id, command, args)
+    migration::must_wait(core, id, command, args)
+        || must_not_add(core, id, command, args)
+        || needs_lookup(core, id, command, args)
+}
+
+fn needs_lookup(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
+    match core.clients.get(id).and_then(|client| client.multi.as_ref()) {
+        Some(multi) if command.name == "exec" => {
+            multi.queued.iter().any(|(command, args)| awaits_lookup(core, command, args))
+        }
+        Some(_) => false,
+        None => awaits_lookup(core, command, args),
+    }
 }
 
 /// True when the stream of the primary must not be applied for now.

@@ -370,7 +370,16 @@ fn reopen_log(core: &mut Core, set: &mut AofSet) -> Result<(), AofError> {
     let names = Some(core.replication.history.names());
     let (bytes, end, sum) = (0, core.log.end(), crc32c::crc32c(b""));
     let mut line = Vec::new();
-    BatchLine { bytes, end, sum, names, is_durable_before: true, is_last: false }.write(&mut line);
+    BatchLine {
+        bytes,
+        end,
+        sum,
+        names,
+        is_durable_before: true,
+        durable_bytes: None,
+        is_last: false,
+    }
+    .write(&mut line);
     match set.append_whole(&line).and_then(|()| set.sync()) {
         Err(error) if !error.is_final() => {
             // A full disk is no reason not to serve what is on it.

@@ -98,6 +98,7 @@ pub(super) fn start_rewrite(core: &mut Core) {
         if let Err(error) = std::fs::create_dir_all(names.path("")) {
             return end(core, Err(error.to_string()));
         }
+        core.persistence.aof.begins += 1;
         core.to_disk.send(ToDisk::Begin { attempt, names, offset: core.log.end() });
         core.to_disk.send(ToDisk::Fsync(core.persistence.aof.policy));
         core.persistence.set_open(core.log.end());

@@ -18,12 +18,13 @@
 
 mod leftovers;
 pub(crate) mod medium;
+mod sync;
 
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use holdfast_store::aof::{AofFile, FileKind, Manifest};
 use holdfast_store::rdb::{Writer, WriterOptions};
@@ -32,6 +33,7 @@ use thiserror::Error;
 use crate::disk::durable;
 
 pub use leftovers::retire;
+pub(crate) use sync::BackgroundSync;
 
 /// Where the set lies and what its files are called.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -251,7 +253,7 @@ fn begin_empty(names: &AofNames) -> Result<Manifest, AofError> {
 pub struct AofSet {
     names: AofNames,
     manifest: Manifest,
-    open: File,
+    open: Arc<File>,
     open_bytes: u64,
     /// Bytes of base and increments when the last rewrite ended (or at start).
     base_bytes: u64,
@@ -345,12 +347,6 @@ impl AofSet {
         Err(AofError::Io { path, error })
     }
 
-    /// Makes everything appended so far durable.
-    pub fn sync(&mut self) -> Result<(), AofError> {
-        let synced = medium::sync(&self.open);
-        synced.map_err(|error| AofError::NotSynced { path: self.open_path(), error })
-    }
-
     fn open_path(&self) -> PathBuf {
         self.names.path(self.manifest.increments.last().map_or("", |file| &file.name))
     }
@@ -358,12 +354,6 @@ impl AofSet {
     /// A start would find it.
     pub fn is_named(&self) -> bool {
         self.is_named
-    }
-
-    /// True when the file that is appended to has no name any more: what it holds is lost with the
-    /// process.
-    pub fn has_vanished(&self) -> bool {
-        self.open.metadata().is_ok_and(|found| found.nlink() == 0)
     }
 
     /// A new increment takes all later bytes: step 1 of a rewrite. The old one is synced first.
@@ -479,7 +469,11 @@ impl AofSet {
 /// Opens the last increment, with its length. A new one is empty: what an attempt that was cut
 /// short has left under its name belongs to another moment, and would be read before what is to
 /// come.
-fn open_last(names: &AofNames, manifest: &Manifest, is_new: bool) -> Result<(File, u64), AofError> {
+fn open_last(
+    names: &AofNames,
+    manifest: &Manifest,
+    is_new: bool,
+) -> Result<(Arc<File>, u64), AofError> {
     let name = manifest.increments.last().map_or("", |file| &file.name);
     let path = names.path(name);
     let file = at(&path, OpenOptions::new().create(true).append(true).open(&path))?;
@@ -490,7 +484,7 @@ fn open_last(names: &AofNames, manifest: &Manifest, is_new: bool) -> Result<(Fil
         bytes = 0;
     }
     at(&path, durable::sync_directory_of(&path))?;
-    Ok((file, bytes))
+    Ok((Arc::new(file), bytes))
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub(crate) fn deliver_published(core: &mut Core) {
 /// What this turn published goes to the other nodes.
 pub(crate) fn pass_on_published(core: &mut Core) {
     if let Some(bag) = core.pubsub.bags.close() {
-        core.to_bus.send(ToBus::Published(bag));
+        aof::held::publish(core, bag);
     }
 }
 

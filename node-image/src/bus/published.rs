@@ -43,6 +43,12 @@ impl Way {
         self.lost.load(Relaxed)
     }
 
+    /// These messages will not be sent.
+    pub(crate) fn discard(&self, messages: &[Published]) {
+        self.bytes.fetch_sub(messages.iter().map(cost).sum(), Relaxed);
+        self.lost.fetch_add(messages.len() as u64, Relaxed);
+    }
+
     /// Counts a message that was lost.
     pub(super) fn lose(&self) {
         self.lost.fetch_add(1, Relaxed);

@@ -13,10 +13,7 @@ impl Core {
     /// The log begins anew at this offset, with other data: a full sync has come.
     pub fn restart_log(&mut self, offset: u64) {
         self.log.restart_at(offset);
-        for client in self.clients.iter_mut() {
-            client.output.wait_at_most(offset);
-        }
-        self.release_replies(offset);
+        crate::aof::held::on_log_restarted(self);
     }
 
     /// Runs one request of the primary's stream. `raw` are its bytes as they came: they enter
@@ -36,6 +33,9 @@ impl Core {
         self.store.set_expiry_rule(ExpiryRule::Ignore);
         let slot = crate::execute::replay(self, id, Origin::Primary, args);
         self.choose_expiry_rule();
+        if !was_in_multi {
+            self.persistence.transaction_start = self.log.end();
+        }
         let counts = self.changes != before || was_in_multi || in_multi(self);
         let kind = if counts { EntryKind::Effect } else { EntryKind::Filler };
         self.log.append_raw(kind, db, slot, raw);

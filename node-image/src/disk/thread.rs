@@ -2,11 +2,14 @@
 //!
 //! It takes what waits in its mailbox as one batch, so that one fsync covers every append of the
 //! batch (group commit), and then answers. nodes.conf has a thread of its own (`keeper.rs`), so
-//! that votes do not wait for data.
+//! that votes do not wait for data. Replies wait for this thread's `write` under every policy, so
+//! what is slow and need not be in order with the appends runs on a second thread (`sync.rs`).
 //!
 //! A write that the disk refuses (full) is kept and tried again; a failed fsync is final, because
 //! nobody knows what is on the disk after it: from then on nothing is acknowledged or persisted.
 //! Not known here: what the bytes mean, and who waits for the answers.
+
+mod sync;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,13 +25,13 @@ use crate::aof::set::{self, AofError, AofNames, AofSet};
 use crate::latency::Event;
 use crate::messages::{Outbox, ToBus, ToCore};
 use crate::stats::Gauge;
+pub(super) use sync::start_background;
+use sync::{Job, Syncing};
 
 /// Messages taken before the batch is written.
 const BATCH_MESSAGES_MAX: usize = 1024;
 /// How long to wait before a refused write is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// `everysec`.
-const SYNC_EVERY: Duration = Duration::from_secs(1);
 /// Without anything to do, the thread looks up this often.
 const IDLE: Duration = Duration::from_mins(1);
 /// How long the end waits for nodes.conf to be up to date.
@@ -46,6 +49,10 @@ pub struct Setup {
     pub bus: Outbox<ToBus>,
     /// Mailbox of the keeper of nodes.conf; nobody listens outside a cluster.
     pub keeper: Outbox<ToKeeper>,
+    /// This thread's own mailbox.
+    pub own: Outbox<ToDisk>,
+    /// Mailbox of the background thread.
+    pub background: Outbox<Job>,
     /// Bytes that the core has sent for the append-only file and that are not in it.
     pub waiting_bytes: Arc<Gauge>,
 }
@@ -65,6 +72,7 @@ pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
                 let (done, settled) = channel();
                 disk.setup.keeper.send(ToKeeper::Settle { done });
                 let result = disk.stop();
+                disk.await_background();
                 // However it went, the next start finds the newest text.
                 let _ = settled.recv_timeout(SETTLE);
                 // The one who asked may have given up waiting.
@@ -91,9 +99,13 @@ struct Disk {
     uncounted: usize,
     /// Offset of the effect log behind `pending`.
     pending_end: u64,
+    written_end: u64,
     synced_end: u64,
-    /// The file has bytes that are not synced.
+    /// The file has bytes that no finished or running fsync covers.
     unsynced: bool,
+    syncing: Option<Syncing>,
+    /// Length of the increment at its last background fsync, until a batch has recorded it.
+    durable_bytes: Option<u64>,
     last_sync: Instant,
     /// The last write was refused.
     refused: bool,
@@ -116,8 +128,11 @@ impl Disk {
             pending: Vec::new(),
             uncounted: 0,
             pending_end: 0,
+            written_end: 0,
             synced_end: 0,
             unsynced: false,
+            syncing: None,
+            durable_bytes: None,
             last_sync: Instant::now(),
             refused: false,
             failed: None,
@@ -128,13 +143,7 @@ impl Disk {
     }
 
     fn patience(&self) -> Duration {
-        if self.refused {
-            RETRY_AFTER
-        } else if self.unsynced && self.fsync == Fsync::EverySecond {
-            SYNC_EVERY.saturating_sub(self.last_sync.elapsed())
-        } else {
-            IDLE
-        }
+        if self.refused { RETRY_AFTER } else { self.until_sync().unwrap_or(IDLE) }
     }
 
     fn tell(&self, message: FromDisk) {
@@ -162,8 +171,7 @@ impl Disk {
             }
             ToDisk::Open { set, offset } => {
                 self.set = Some(*set);
-                self.pending_end = offset;
-                self.synced_end = offset;
+                self.restart_at(offset);
                 self.said = None;
                 self.rewrite_from = None;
             }
@@ -184,11 +192,9 @@ impl Disk {
             ToDisk::Close => self.close(),
             ToDisk::NextIncrement { attempt } => self.next_increment(attempt),
             ToDisk::AdoptBase { attempt, temporary } => self.adopt_base(attempt, &temporary),
-            ToDisk::Publish { run, temporary, path } => {
-                let published = durable::publish(&temporary, &path);
-                let result = published.map_err(|error| format!("{}: {error}", path.display()));
-                self.tell(FromDisk::Published { run, result });
-            }
+            ToDisk::Publish { run, temporary, path } => self.publish(run, temporary, path),
+            // It only wakes this thread.
+            ToDisk::SyncEnded => {}
             // Taken out of the batch by `run`.
             ToDisk::Stop { .. } => {}
         }
@@ -200,12 +206,14 @@ impl Disk {
             return;
         }
         let before = self.pending.len();
+        let is_durable_before = self.pending.is_empty() && self.is_synced();
         let line = BatchLine {
             bytes: batch.bytes.len(),
             end: batch.end,
             sum: crc32c::crc32c(&batch.bytes),
             names: (self.said != Some(batch.names)).then_some(batch.names),
-            is_durable_before: self.pending.is_empty() && !self.unsynced,
+            is_durable_before,
+            durable_bytes: self.durable_bytes.take().filter(|_| !is_durable_before),
             is_last: batch.is_last,
         };
         if let Some(time_s) = batch.time_s {
@@ -217,15 +225,6 @@ impl Disk {
         self.uncounted += line_bytes;
         self.pending.extend_from_slice(&batch.bytes);
         self.said = Some(batch.names);
-    }
-
-    fn write_fence(&self, token: u64) {
-        let path = &self.setup.fence;
-        let written = durable::replace(path, format!("{token}\n").as_bytes());
-        if let Err(error) = &written {
-            tracing::error!("failed to write {}: {error}", path.display());
-        }
-        self.setup.bus.send(ToBus::Fenced { token, durable: written.is_ok() });
     }
 
     fn write_mark(&mut self, has_data: bool) {
@@ -248,8 +247,8 @@ impl Disk {
     fn begin(&mut self, attempt: u64, names: AofNames, offset: u64) {
         // Whatever becomes of the new set, the old one must get nothing of what comes now.
         self.close();
-        self.pending_end = offset;
-        self.synced_end = offset;
+        self.restart_at(offset);
+        self.tell(FromDisk::Begun);
         match AofSet::open_without_base(names) {
             Ok(set) => {
                 self.rewrite_from = Some(set.increment());
@@ -257,6 +256,10 @@ impl Disk {
             }
             Err(error) => self.tell_end(attempt, Err(error)),
         }
+    }
+
+    fn restart_at(&mut self, offset: u64) {
+        (self.pending_end, self.written_end, self.synced_end) = (offset, offset, offset);
     }
 
     fn close(&mut self) {
@@ -273,6 +276,8 @@ impl Disk {
         }
         self.pending.clear();
         self.unsynced = false;
+        self.syncing = None;
+        self.durable_bytes = None;
         self.rewrite_from = None;
         self.said = None;
         if std::mem::take(&mut self.refused) {
@@ -282,6 +287,7 @@ impl Disk {
 
     fn next_increment(&mut self, attempt: u64) {
         self.write();
+        self.finish_sync();
         let next = match &mut self.set {
             _ if self.refused || self.failed.is_some() => Err(AofError::Refused),
             None => Err(AofError::Off),
@@ -291,6 +297,7 @@ impl Disk {
             Ok(increment) => {
                 self.rewrite_from = Some(increment);
                 self.said = None;
+                self.durable_bytes = None;
                 self.synced();
             }
             Err(error) => self.tell_end(attempt, Err(error)),
@@ -298,6 +305,7 @@ impl Disk {
     }
 
     fn adopt_base(&mut self, attempt: u64, temporary: &std::path::Path) {
+        let replaced = self.set.as_ref().map(AofSet::pin_files);
         let result = match (&mut self.set, self.rewrite_from.take()) {
             _ if self.failed.is_some() => Err(AofError::Refused),
             (Some(set), Some(from)) => set.adopt_base(temporary, from),
@@ -307,6 +315,7 @@ impl Disk {
             // What nobody names is only in the way.
             drop(std::fs::remove_file(temporary));
         }
+        self.in_background(move || drop(replaced));
         self.tell_end(attempt, result);
         self.tell_sizes();
     }
@@ -344,6 +353,7 @@ impl Disk {
             return;
         }
         if self.pending.is_empty() {
+            self.written();
             self.synced_when_clean();
             return;
         }
@@ -359,6 +369,7 @@ impl Disk {
                     tracing::info!("The append only file can be written again");
                     self.tell(FromDisk::WriteResumed);
                 }
+                self.written();
             }
             Err((written, error)) => {
                 self.pending.drain(..written);
@@ -368,6 +379,14 @@ impl Disk {
                 }
                 self.tell(FromDisk::WriteRefused(error.to_string()));
             }
+        }
+    }
+
+    /// Nothing is pending. Under `always` the core only needs to hear of the fsync that follows.
+    fn written(&mut self) {
+        let is_new = std::mem::replace(&mut self.written_end, self.pending_end) != self.pending_end;
+        if is_new && self.fsync != Fsync::Always {
+            self.tell(FromDisk::Written { offset: self.written_end });
         }
     }
 
@@ -384,57 +403,6 @@ impl Disk {
         let gone = self.uncounted - self.pending.len();
         self.setup.waiting_bytes.add(-(gone as i64));
         self.uncounted = self.pending.len();
-    }
-
-    /// A turn without bytes for the file moves the offset all the same.
-    fn synced_when_clean(&mut self) {
-        if !self.unsynced && self.synced_end != self.pending_end {
-            self.synced();
-        }
-    }
-
-    fn sync_when_due(&mut self) {
-        let due = match self.fsync {
-            Fsync::Always => true,
-            Fsync::EverySecond => self.last_sync.elapsed() >= SYNC_EVERY,
-            Fsync::No => false,
-        };
-        if due && self.unsynced {
-            self.sync();
-            self.tell_sizes();
-        }
-    }
-
-    fn sync(&mut self) {
-        let Some(set) = &mut self.set else { return };
-        if self.failed.is_some() || !self.unsynced {
-            return;
-        }
-        let began = Instant::now();
-        self.last_sync = began;
-        let result = set.sync();
-        let has_vanished = set.has_vanished();
-        if self.fsync == Fsync::Always {
-            self.tell_long(Event::AofFsync, began);
-        }
-        match result {
-            Ok(()) if has_vanished => {
-                self.leave_set();
-                self.tell(FromDisk::Vanished);
-            }
-            Ok(()) => self.synced(),
-            Err(error) => self.fail(&error),
-        }
-    }
-
-    /// The file is synced. That says nothing of bytes that the disk has refused so far: whoever
-    /// waits for one of them goes on waiting.
-    fn synced(&mut self) {
-        self.unsynced = false;
-        if self.pending.is_empty() {
-            self.synced_end = self.pending_end;
-            self.tell(FromDisk::Synced { offset: self.synced_end });
-        }
     }
 
     fn stop(&mut self) -> Result<(), String> {

@@ -30,36 +30,37 @@ pub struct ListenError {
 }
 
 impl ListenError {
-    fn no_address(word: &str) -> Self {
-        let source = io::Error::other("it is no address");
+    fn no_address(word: &str, why: &str) -> Self {
+        let source = io::Error::other(format!("it is no address: {why}"));
         ListenError { address: word.to_owned(), source }
     }
 }
 
 /// The addresses of `bind`: an address, whether it is optional. None: nobody comes by TCP.
-fn bind_addresses(config: &Config) -> Result<Vec<(IpAddr, bool)>, ListenError> {
+fn bind_addresses(
+    config: &Config,
+    resolve: Resolve<'_>,
+) -> Result<Vec<(IpAddr, bool)>, ListenError> {
     let mut all = Vec::new();
     for word in config.text(Name::Bind).split_whitespace() {
         let optional = word.starts_with('-');
         let word = word.trim_start_matches('-');
         let address = match word {
-            "*" => Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-            "::*" => Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
-            word => word.parse().ok().or_else(|| resolve(word)),
+            "*" => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            "::*" => Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
+            word => word.parse().or_else(|_| resolve(word)),
         };
         match address {
-            Some(address) => all.push((address, optional)),
-            None if optional => {}
-            None => return Err(ListenError::no_address(word)),
+            Ok(address) => all.push((address, optional)),
+            Err(_) if optional => {}
+            Err(why) => return Err(ListenError::no_address(word, &why)),
         }
     }
     Ok(all)
 }
 
-fn resolve(name: &str) -> Option<IpAddr> {
-    use std::net::ToSocketAddrs;
-    (name, 0).to_socket_addrs().ok()?.next().map(|address| address.ip())
-}
+/// Finds the address of a host name.
+type Resolve<'a> = &'a dyn Fn(&str) -> Result<IpAddr, String>;
 
 /// Opens the sockets that the configuration names, for the client port.
 pub fn listen(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
@@ -79,7 +80,7 @@ pub fn listen_external(config: &Config) -> Result<Vec<TcpListener>, ListenError>
 /// Opens sockets at the addresses of `bind`, for any port; none for port 0.
 pub fn listen_at(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenError> {
     let mut listeners = Vec::new();
-    for one in wanted_at(config, port, false)? {
+    for one in wanted_at(config, port, false, &crate::resolver::first_address)? {
         listeners.extend(one.open(config)?.map(|(listener, _)| listener));
     }
     Ok(listeners)
@@ -110,18 +111,23 @@ impl Wanted {
     }
 }
 
-fn wanted_at(config: &Config, port: u16, secured: bool) -> Result<Vec<Wanted>, ListenError> {
-    let addresses = if port == 0 { Vec::new() } else { bind_addresses(config)? };
+fn wanted_at(
+    config: &Config,
+    port: u16,
+    secured: bool,
+    resolve: Resolve<'_>,
+) -> Result<Vec<Wanted>, ListenError> {
+    let addresses = if port == 0 { Vec::new() } else { bind_addresses(config, resolve)? };
     let at_port = |(ip, optional)| Wanted { address: SocketAddr::new(ip, port), optional, secured };
     Ok(addresses.into_iter().map(at_port).collect())
 }
 
 /// Every address where clients are to be served.
-pub(super) fn wanted(config: &Config) -> Result<Vec<Wanted>, ListenError> {
+pub(super) fn wanted(config: &Config, resolve: Resolve<'_>) -> Result<Vec<Wanted>, ListenError> {
     let port = |name| config.int(name) as u16;
-    let mut all = wanted_at(config, port(Name::Port), false)?;
-    all.extend(wanted_at(config, port(Name::TlsPort), true)?);
-    all.extend(wanted_at(config, port(Name::ExternalPort), port(Name::TlsPort) != 0)?);
+    let mut all = wanted_at(config, port(Name::Port), false, resolve)?;
+    all.extend(wanted_at(config, port(Name::TlsPort), true, resolve)?);
+    all.extend(wanted_at(config, port(Name::ExternalPort), port(Name::TlsPort) != 0, resolve)?);
     Ok(all)
 }
 

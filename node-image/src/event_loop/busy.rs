@@ -18,6 +18,7 @@ use std::mem::take;
 use holdfast_store::ExpiryRule;
 
 use super::{accept, socket};
+use crate::aof::held;
 use crate::clients::ClientId;
 use crate::core::Core;
 use crate::leave;
@@ -34,6 +35,7 @@ pub(crate) fn look(core: &mut Core, running: ClientId) {
     let rule = core.store.expiry_rule();
     core.store.set_expiry_rule(ExpiryRule::Hide);
     let early = take(&mut core.to_flush);
+    held::set_busy(core, true);
     accept::accept_some(core);
     let mut scratch = vec![0; READ_BYTES];
     let ids: Vec<ClientId> = core
@@ -61,6 +63,7 @@ pub(crate) fn look(core: &mut Core, running: ClientId) {
             socket::flush(core, id);
         }
     }
+    held::set_busy(core, false);
     core.store.set_expiry_rule(rule);
     core.now_ms = now_ms;
     core.unit = unit;

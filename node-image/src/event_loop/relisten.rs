@@ -6,18 +6,45 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::task::Poll;
 
 use mio::net::TcpListener;
 use mio::{Interest, Token};
 
 use super::LISTENERS;
 use super::accept::{ListenError, Wanted, wanted};
-use crate::config::Config;
+use crate::commands::Command;
+use crate::config::{Config, Name};
 use crate::core::Core;
+
+/// True while a CONFIG SET that opens sockets must wait for the host names in `bind`. The present
+/// ones are needed too, in case it fails.
+pub(crate) fn awaits_lookup<A: AsRef<[u8]>>(core: &Core, command: &Command, args: &[A]) -> bool {
+    if (command.container, command.name) != ("config", "set") {
+        return false;
+    }
+    let is_pending = |bind: &str| {
+        let names = bind.split_whitespace().map(|word| word.trim_start_matches('-'));
+        let names = names.filter(|name| !name.ends_with('*'));
+        // Not `any`: all lookups start at once.
+        names.filter(|name| core.lookups.poll(name, core.now_ms).is_pending()).count() > 0
+    };
+    let present = core.config.text(Name::Bind);
+    let (settings, _) = args.get(2..).unwrap_or_default().as_chunks();
+    settings.iter().any(|[name, value]| match name.as_ref().to_ascii_lowercase().as_slice() {
+        b"bind" => is_pending(&format!("{present} {}", String::from_utf8_lossy(value.as_ref()))),
+        b"port" | b"tls-port" | b"external-port" => is_pending(present),
+        _ => false,
+    })
+}
 
 /// Listens where `config` says and nowhere else; on an error everything is as before.
 pub fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> {
-    let wanted = wanted(config)?;
+    let resolve = |name: &str| match core.lookups.poll(name, core.now_ms) {
+        Poll::Ready(answer) => answer,
+        Poll::Pending => Err("the name is still being looked up; try again".to_owned()),
+    };
+    let wanted = wanted(config, &resolve)?;
     let is_open = |core: &Core, one: &Wanted| {
         core.listeners
             .iter()

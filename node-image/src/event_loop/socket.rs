@@ -77,7 +77,7 @@ impl EventLoop {
 pub(super) fn flush(core: &mut Core, id: ClientId) {
     // What is over the limit is not sent, even if the kernel would take it.
     check_output_size(core, id);
-    let released = core.log.released();
+    let released = core.released_turn();
     let is_writing_turn = crate::leave::is_writing_turn(core);
     let keeps_buffers = core.memory.keeps_reply_buffers;
     let ration = ration::of(core, id);
@@ -129,6 +129,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         core.close(id);
         return;
     }
+    crate::aof::held::on_flushed(core, id);
     check_output_size(core, id);
     execute::let_go_on(core, id);
     core.count_client(id);
@@ -396,6 +397,7 @@ mod tests {
         core.turn_began_at = core.log.end();
         core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
         core.push(id, b"+OK\r\n");
+        crate::aof::held::end_turn(&mut core);
         flush(&mut core, id);
         assert_eq!(core.clients.get(id).unwrap().output.len(), 5, "the disk has not answered");
 

@@ -14,7 +14,9 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::Millis;
@@ -26,7 +28,7 @@ use super::apply::apply;
 use super::handshake::{Greeting, answered, greeted, greetings};
 use super::history::StreamId;
 use super::receive::{Receive, room};
-use super::{PrimaryAddress, feed, resolve};
+use super::{PrimaryAddress, feed};
 use crate::config::Name;
 use crate::core::Core;
 use crate::event_loop::REPLICATION_TOKENS;
@@ -242,7 +244,12 @@ fn connect(core: &mut Core) {
     if is_in_vain || core.routing.primary_lame {
         return;
     }
-    let socket = open(&core.shared, &following.address);
+    let Poll::Ready(ip) = core.lookups.poll(&following.address.host, core.now_ms) else {
+        following.stage = Stage::Resting { until_ms: core.now_ms };
+        return;
+    };
+    let socket =
+        ip.map_err(io::Error::other).and_then(|ip| open(&core.shared, &following.address, ip));
     let mut socket = match socket {
         Ok(socket) => socket,
         Err(error) => {
@@ -259,8 +266,8 @@ fn connect(core: &mut Core) {
 }
 
 /// A connection on its way, by TLS where replication speaks it.
-fn open(shared: &Shared, address: &PrimaryAddress) -> io::Result<Socket> {
-    let at = resolve(address)?;
+fn open(shared: &Shared, address: &PrimaryAddress, ip: IpAddr) -> io::Result<Socket> {
+    let at = SocketAddr::new(ip, address.port);
     let config = shared.config.load();
     let source = config.text(Name::BindSourceAddr).parse().ok();
     let socket = connect_from(at, source)?;
@@ -504,12 +511,15 @@ mod tests {
         let (id, _other) = connect(&mut core);
         core.log.restart_at(5000);
         core.log.hold_replies(true);
+        core.log.pass(100);
         core.push(id, b"+PONG\r\n");
+        crate::aof::held::end_turn(&mut core);
+        crate::aof::held::on_flushed(&mut core, id);
         core.to_flush.clear();
         core.clients.get_mut(id).unwrap().flush_queued = false;
         core.restart_log(4000);
         let client = core.clients.get(id).unwrap();
-        assert!(client.output.can_write(core.log.released()) && core.to_flush.contains(&id));
+        assert!(client.output.can_write(core.released_turn()) && core.to_flush.contains(&id));
     }
 
     /// The story: the time of day was set back by an hour while a replica ran. Its copy seemed an

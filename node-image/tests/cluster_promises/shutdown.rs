@@ -61,7 +61,9 @@ fn a_replica_that_has_closed_its_file_is_not_handed_over_to() {
     assert_eq!(cluster.nodes[0].ask("SET b later"), "OK");
     cluster.nodes[heir].signal("TERM");
     until("it is about to end", || cluster.nodes[heir].log().contains("shutdown").then_some(()));
-    until("it has had some turns", || (cluster.nodes[heir].ask("PING") == "PONG").then_some(()));
+    // Clients wait for its disk; the control port does not.
+    let has_closed = || cluster.nodes[heir].state().has_copy == Some(false);
+    until("it has closed its file", || has_closed().then_some(()));
     assert_eq!(cluster.nodes[0].ask("SET b last"), "OK");
     cluster.nodes[0].terminate();
     until("the replica has ended", || (!cluster.nodes[heir].is_running()).then_some(()));

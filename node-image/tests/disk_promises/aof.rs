@@ -198,7 +198,10 @@ fn a_full_disk_refuses_writes_and_goes_on_reading() {
     server.ask("SET a 1");
     next_increment_is(&server, "/dev/full");
     let refusal = "-MISCONF Errors writing to the AOF file: No space left on device";
-    until("writes are refused", || server.ask("SET b 2").starts_with(refusal).then_some(()));
+    until("the increment is there", || (server.info("aof_rewrites") != "0").then_some(()));
+    let reply = server.connect().call(&["SET", "b", "2"]);
+    assert!(reply.is_err(), "acknowledged: {reply:?}");
+    assert!(server.ask("SET b 2").starts_with(refusal));
     assert_eq!(server.ask("GET a"), "1");
     assert_eq!(server.info("aof_last_write_status"), "err");
 }

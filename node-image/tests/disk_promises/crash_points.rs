@@ -1,5 +1,6 @@
 //! D1: whatever disk operation a crash or an error meets, the node comes back alone and has every
-//! write that it had acknowledged under its policy.
+//! write that it had acknowledged under its policy. Under `everysec` only lost pages (a power loss
+//! or a failed fsync) may cost what was not synced yet.
 //!
 //! The real program runs over `faulty_disk.c`, from its first start on: it appends, rewrites, saves
 //! and changes nodes.conf until the n-th call fails or takes the power along. By default a share of
@@ -85,7 +86,9 @@ fn try_point(point: Point, ports: (u16, u16), library: &Path) -> usize {
     }
     server.kill();
     assert!(disk.get(Note::IsMet) == 1, "{point:?} was not met\n{}", server.log());
-    let owed = if point.policy == "always" { seen.writes } else { disk.get(Note::SyncedKeys) };
+    // Only a power loss or a failed fsync takes back what the kernel was given.
+    let owes_all = point.policy == "always" || disk.get(Note::LostPages) == 0;
+    let owed = if owes_all { seen.writes } else { disk.get(Note::SyncedKeys) };
     if let Err(wrong) = check(&mut server, &seen, owed, point.nth.is_multiple_of(50)) {
         panic!("{point:?}, {seen:?}: {wrong}\n{}", server.log());
     }
@@ -141,7 +144,13 @@ fn a_node_comes_back_with_what_it_owes_whichever_disk_operation_fails_or_is_its_
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let ports: Vec<u16> = (9100..9900).filter(is_free).take(2 * AT_ONCE).collect();
     for policy in ["always", "everysec"] {
-        for (name, errno) in [("power lost", 0), ("EIO", 5), ("ENOSPC", 28), ("EROFS", 30)] {
+        for (name, errno) in
+            [("power lost", 0), ("EIO", 5), ("ENOSPC", 28), ("EROFS", 30), ("killed", -1)]
+        {
+            if name == "killed" && policy == "always" {
+                // That is a power loss in which nothing happens to be lost.
+                continue;
+            }
             // The node takes it as it takes EIO; a share of the points shows that.
             let (last, step) = if name == "EROFS" { (POINTS, 7) } else { (last, step) };
             let [next, survived, owed] = [1, 0, 0].map(AtomicUsize::new);

@@ -8,8 +8,10 @@
  * When the power goes, each file keeps what was synced and a random part of what it has grown by
  * since. Names stay as they are: a rename without a sync of its directory is not undone. */
 #define _GNU_SOURCE
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <netdb.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
@@ -27,8 +29,8 @@ static volatile struct {
     /* For the test: calls so far, whether the fault was met, how many keys ":w:<n>" were written to
      * an increment before a sync of it, whether written bytes were lost, and calls that hang now. */
     int64_t calls, is_met, synced_keys, lost_pages, hanging;
-    /* From the test: every write fails with ENOSPC; writes hang; syncs hang. */
-    int64_t is_full, hangs_writes, hangs_syncs;
+    /* From the test: every write fails with ENOSPC; writes hang; syncs hang; lookups hang. */
+    int64_t is_full, hangs_writes, hangs_syncs, hangs_lookups;
 } *notes;
 static long fault_at, fault_errno;
 static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
@@ -135,3 +137,10 @@ int rename(const char *from, const char *to) {
     return call(-1, SYS_renameat, AT_FDCWD, (long)from, AT_FDCWD, (long)to);
 }
 int unlink(const char *path) { return call(-1, SYS_unlinkat, AT_FDCWD, (long)path, 0, 0); }
+
+/* Not the disk, but the other call that can hang. Every name is the loopback address. */
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    hang_while(&notes->hangs_lookups);
+    typeof(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
+    return real("127.0.0.1", service, hints, found);
+}

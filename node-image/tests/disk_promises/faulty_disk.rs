@@ -12,7 +12,12 @@ use super::servers::{Server, free_port};
 pub enum Note {
     IsMet = 1,
     SyncedKeys,
-    IsFull = 5,
+    LostPages,
+    Hanging,
+    IsFull,
+    HangsWrites,
+    HangsSyncs,
+    HangsLookups,
 }
 
 /// Compiles the library into `dir`.
@@ -31,7 +36,7 @@ impl FaultyDisk {
     /// Launches the server on a disk whose `nth` call fails with `errno`.
     pub fn failing(server: &mut Server, library: &Path, nth: usize, errno: i32) -> Self {
         let path = server.dir.join("notes");
-        std::fs::write(&path, [0; 64]).unwrap();
+        std::fs::write(&path, [0; 128]).unwrap();
         server.launch_under(&[
             "env",
             &format!("LD_PRELOAD={}", library.display()),

@@ -28,7 +28,9 @@ fn sealed(bytes: &[u8]) -> Vec<u8> {
         end += part.len() as u64;
         let names = Some(StreamNames { id: [b'a'; 40], second: None });
         let (bytes, sum, is_durable_before) = (part.len(), crc32c::crc32c(part), end % 2 == 0);
-        BatchLine { bytes, end, sum, names, is_durable_before, is_last: false }.write(&mut file);
+        let (durable_bytes, is_last) = (None, false);
+        BatchLine { bytes, end, sum, names, is_durable_before, durable_bytes, is_last }
+            .write(&mut file);
         file.extend_from_slice(part);
     }
     file

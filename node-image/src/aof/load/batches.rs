@@ -239,7 +239,7 @@ fn is_hole(rest: &[u8], offset: u64, follows_ours: bool) -> bool {
         if at <= first_line_max {
             continue;
         }
-        if line.is_durable_before {
+        if line.is_durable_before || line.durable_bytes.is_some_and(|bytes| bytes > offset) {
             return false;
         }
         damaged = damaged.min(at);

@@ -40,6 +40,7 @@ fn written(batches: usize, is_synced: impl Fn(usize) -> bool) -> Written {
             sum: crc32c::crc32c(&batch),
             names: (n == 0).then_some(NAMES),
             is_durable_before: is_synced(n),
+            durable_bytes: None,
             is_last: false,
         }
         .write(&mut all.bytes);
@@ -150,8 +151,16 @@ fn a_page_that_never_reached_the_disk_ends_the_file_unless_a_later_sync_vouched_
 fn a_whole_batch_that_ends_inside_a_command_is_damage() {
     let (batch, mut file) = (b"*2\r\n$3\r\nDEL", Vec::new());
     let (bytes, sum, names) = (batch.len(), crc32c::crc32c(batch), Some(NAMES));
-    BatchLine { bytes, end: 99, sum, names, is_durable_before: true, is_last: false }
-        .write(&mut file);
+    BatchLine {
+        bytes,
+        end: 99,
+        sum,
+        names,
+        is_durable_before: true,
+        durable_bytes: None,
+        is_last: false,
+    }
+    .write(&mut file);
     file.extend_from_slice(batch);
     assert!(matches!(load_bytes(&file), Err(LoadError::Damaged { .. })));
 }

@@ -3,6 +3,8 @@
 use holdfast_store::rdb::{Writer, WriterOptions};
 use holdfast_store::{HashSeed, Limits, StringValue};
 
+use std::os::unix::fs::MetadataExt;
+
 use super::*;
 use crate::aof::load::{LoadError, LoadOptions, Loaded, Loader};
 

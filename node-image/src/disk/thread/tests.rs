@@ -14,6 +14,9 @@ fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
         core,
         bus: mailbox(None).0,
         keeper: mailbox(None).0,
+        own: mailbox(None).0,
+        // Without that thread a background fsync runs when its result is needed.
+        background: mailbox(None).0,
         waiting_bytes: Arc::default(),
     };
     (Disk::new(setup), told)
@@ -109,7 +112,11 @@ fn a_set_that_cannot_begin_leaves_nothing_of_its_log_in_the_old_one() {
     std::fs::write(names.path("appendonly.aof.manifest"), b"damaged\n").unwrap();
     world.told();
     world.disk.take(ToDisk::Begin { attempt: 7, names, offset: 500 });
-    assert!(matches!(&world.told()[..], [FromDisk::RewriteEnded { attempt: 7, result: Err(_) }]));
+    let told = world.told();
+    assert!(matches!(
+        &told[..],
+        [FromDisk::Begun, FromDisk::RewriteEnded { attempt: 7, result: Err(_) }]
+    ));
     world.append(514);
     world.disk.write();
     assert_eq!(world.increment_bytes(), before);
@@ -142,4 +149,57 @@ fn an_order_to_put_the_old_set_aside_that_comes_late_spares_the_new_one() {
     world.disk.take(ToDisk::Condemn { names: names.clone() });
     assert!(matches!(world.told().last(), Some(FromDisk::Condemned(Ok(())))));
     assert!(set::exists(&names));
+}
+
+#[test]
+fn a_background_fsync_covers_only_what_was_written_before_it() {
+    let mut world = World::new();
+    world.disk.take(ToDisk::Fsync(Fsync::No));
+    world.append(14);
+    world.disk.write();
+    world.disk.begin_sync();
+    world.append(28);
+    world.disk.write();
+    world.disk.finish_sync();
+    let told = format!("{:?}", world.told());
+    assert_eq!(told, "[Written { offset: 14 }, Written { offset: 28 }, Synced { offset: 14 }]");
+}
+
+/// Under steady load no batch finds everything before it synced. The loader must still tell damage
+/// to synced data from a tail that a power loss tore.
+#[test]
+fn a_page_that_is_lost_after_its_background_fsync_is_damage_and_not_a_torn_tail() {
+    use crate::aof::load::{LoadOptions, Loader};
+    for (is_finished, is_refused) in [(false, false), (true, true)] {
+        let mut world = World::new();
+        (1..400).for_each(|n| world.append(14 * n));
+        world.disk.write();
+        world.disk.begin_sync();
+        world.append(14 * 400);
+        world.disk.write();
+        if is_finished {
+            world.disk.finish_sync();
+        }
+        world.append(14 * 401);
+        world.disk.write();
+        let path = names(world.dir.path()).path("appendonly.aof.1.incr.aof");
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[4096..8192].fill(0);
+        std::fs::write(&path, bytes).unwrap();
+        let limits = holdfast_store::Limits::new(holdfast_store::HashSeed([0; 16]));
+        let mut loader = Loader::of([path].into(), LoadOptions { cut_torn_tail: true, limits });
+        let error = std::iter::from_fn(|| loader.load_next().transpose()).find_map(Result::err);
+        assert_eq!(error.is_some(), is_refused, "{error:?}");
+    }
+}
+
+#[test]
+fn the_size_is_reported_also_when_nothing_is_ever_synced() {
+    let mut world = World::new();
+    world.disk.take(ToDisk::Fsync(Fsync::No));
+    world.append(14);
+    world.disk.write();
+    world.disk.last_sync -= Duration::from_secs(1);
+    world.disk.sync_when_due();
+    assert!(matches!(world.told().last(), Some(FromDisk::Sizes { .. })));
 }

@@ -15,6 +15,8 @@
 //!   *3 $3 SET ...
 //! ```
 //!
+//! In place of `s`, `d<bytes>` says that only so many bytes of the file are durable.
+//!
 //! So the bytes of the log can be had back from the file, each at its offset. The id is said only
 //! where it is not that of the line before. Not known here: files, and what damage leads to.
 
@@ -50,6 +52,9 @@ pub struct BatchLine {
     pub names: Option<StreamNames>,
     /// Everything before this line was durable when it was written.
     pub is_durable_before: bool,
+    /// The file was durable up to this length when the line was written. It stands in for
+    /// `is_durable_before` when batches were appended while the fsync ran.
+    pub durable_bytes: Option<u64>,
     /// The log ends here: the node stopped in an orderly way.
     pub is_last: bool,
 }
@@ -68,6 +73,9 @@ impl BatchLine {
         }
         if self.is_durable_before {
             line.push_str(" s");
+        }
+        if let Some(bytes) = self.durable_bytes {
+            let _ = write!(line, " d{bytes}");
         }
         if self.is_last {
             line.push_str(" e");
@@ -93,8 +101,15 @@ impl BatchLine {
         let bytes = next()?.parse().map_err(|_| BAD)?;
         let end = next()?.parse().map_err(|_| BAD)?;
         let sum = hexadecimal(next()?.as_bytes()).ok_or(BAD)?;
-        let mut read =
-            BatchLine { bytes, end, sum, names: None, is_durable_before: false, is_last: false };
+        let mut read = BatchLine {
+            bytes,
+            end,
+            sum,
+            names: None,
+            is_durable_before: false,
+            durable_bytes: None,
+            is_last: false,
+        };
         for word in words {
             read.add(word).ok_or(BAD)?;
         }
@@ -113,6 +128,7 @@ impl BatchLine {
                 self.names.as_mut()?.second = Some((id, until.parse().ok()?));
             }
             ("s", "") => self.is_durable_before = true,
+            ("d", bytes) => self.durable_bytes = Some(bytes.parse().ok()?),
             ("e", "") => self.is_last = true,
             // A later version may know more.
             _ => {}
@@ -171,13 +187,20 @@ mod tests {
             sum: 0x00ab_c2d3,
             names: Some(StreamNames { id: [b'a'; 40], second: Some(([b'7'; 40], 900)) }),
             is_durable_before: true,
+            durable_bytes: Some(4096),
             is_last: true,
         }
     }
 
     #[test]
     fn a_line_comes_back_and_is_an_annotation_to_others() {
-        let plain = BatchLine { names: None, is_durable_before: false, is_last: false, ..line() };
+        let plain = BatchLine {
+            names: None,
+            is_durable_before: false,
+            durable_bytes: None,
+            is_last: false,
+            ..line()
+        };
         for line in [line(), plain] {
             let mut bytes = Vec::new();
             line.write(&mut bytes);

@@ -1,8 +1,9 @@
 //! The disk's simulator: the real disk thread, set and loader live one life after the other over
 //! the same files, and each life ends in a crash (docs/simulator.md).
 //!
-//! D1: a start needs no help, and finds every write that was called synced, of the others a
-//! beginning, and nothing that an earlier start had cut off.
+//! D1: a start needs no help, and finds every write that was called synced (after a kill of the
+//! process: written), of the others a beginning,
+//! and nothing that an earlier start had cut off.
 
 use std::fs;
 
@@ -51,6 +52,8 @@ struct Machine<'a> {
     writes: Vec<(Vec<u8>, u64)>,
     /// So many of them must survive.
     owed: usize,
+    /// So many of them must survive a kill of the process.
+    written: usize,
     counts: &'a mut Counts,
 }
 
@@ -86,7 +89,7 @@ impl Machine<'_> {
         self.writes.truncate(found);
         assert!(loader.log_end().is_none_or(|end| end.offset == self.end()), "seed {seed}");
         // Clients may read them now.
-        self.owed = found;
+        (self.owed, self.written) = (found, found);
         AofSet::open(self.names.clone(), manifest).unwrap()
     }
 
@@ -133,6 +136,10 @@ impl Machine<'_> {
                     disk.sync_when_due();
                     if turn % 4 == 0 {
                         disk.sync();
+                    } else if turn % 4 == 1 {
+                        disk.finish_sync();
+                    } else if disk.unsynced && disk.syncing.is_none() {
+                        disk.begin_sync();
                     }
                 }
             }
@@ -145,6 +152,9 @@ impl Machine<'_> {
     fn hear(&mut self, message: &ToCore) {
         let ToCore::Disk(message) = message else { return };
         match message {
+            FromDisk::Written { offset } => {
+                self.written = self.writes.partition_point(|(_, end)| end <= offset);
+            }
             FromDisk::Synced { offset } => {
                 self.owed = self.writes.partition_point(|(_, end)| end <= offset);
             }
@@ -160,6 +170,7 @@ impl Machine<'_> {
         let medium = MEDIUM.take();
         if !medium.has_failed && self.dice.roll(5) == 0 {
             self.counts.kills += 1;
+            self.owed = self.owed.max(self.written);
         } else {
             let mut is_torn = false;
             for file in set::read_manifest(&self.names).unwrap().unwrap().increments {
@@ -195,8 +206,15 @@ fn after_a_torn_crash_everything_synced_is_there_and_of_the_rest_a_beginning() {
         seed += 1;
         let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let (dice, names) = (Dice(seed), names(&dir.path().canonicalize().unwrap()));
-        let mut machine =
-            Machine { seed, dice, names, writes: Vec::new(), owed: 0, counts: &mut counts };
+        let mut machine = Machine {
+            seed,
+            dice,
+            names,
+            writes: Vec::new(),
+            owed: 0,
+            written: 0,
+            counts: &mut counts,
+        };
         for life in 0..LIVES {
             machine.live(life);
             machine.crash();
