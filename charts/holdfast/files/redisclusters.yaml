@@ -257,9 +257,10 @@ spec:
                 type: object
               maxMemory:
                 description: |-
-                  Memory for the data set of each node: `auto` (75 percent of the memory limit, which must
-                  then be set), a number of bytes such as `3Gi`, or a percentage of the limit such as `60%`.
-                  Default: no limit of its own.
+                  The `maxmemory` of each node: a size such as `3Gi` or `512mb`, a percentage of
+                  `resources.limits.memory` such as `60%`, or `auto` for 75% of it. At most 90% of the pods'
+                  memory limit is used, and a value below what a node holds is held back. Default: 75% of the
+                  pods' memory limit, also of one that a LimitRange sets; without a limit, unbounded.
                 x-kubernetes-int-or-string: true
               monitoring:
                 default:
@@ -597,7 +598,7 @@ spec:
                     description: |-
                       Bytes that a node may give away in a second, for example `50Mi`. A change reaches the nodes
                       within some two minutes, without a restart. Default: as many as the other side takes.
-                    pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    pattern: ^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$
                     x-kubernetes-int-or-string: true
                   maxConcurrent:
                     default: 2
@@ -1357,9 +1358,9 @@ spec:
                     type: object
                   size:
                     description: |-
-                      Size of each volume, for example `20Gi`. It may grow while the cluster is in use, where the
-                      StorageClass allows it.
-                    pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      Size of each volume, for example `20Gi` or `20gb`. It may grow while the cluster is in use,
+                      where the StorageClass allows it.
+                    pattern: ^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$
                     x-kubernetes-int-or-string: true
                   storageClassName:
                     description: 'StorageClass. It cannot be changed. Default: the cluster''s default class.'
@@ -1442,9 +1443,9 @@ spec:
                   maxLagBytes:
                     default: 1048576
                     description: |-
-                      Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi`; 0
-                      to `1Gi`. Default 1048576.
-                    pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi` or
+                      `4mb`; 0 to `1Gi`. Default 1048576.
+                    pattern: ^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$
                     x-kubernetes-int-or-string: true
                   maxParallelShards:
                     default: 1
@@ -1603,6 +1604,36 @@ spec:
                 default: ''
                 description: Revision that every pod has; empty while they differ.
                 type: string
+              dataLosses:
+                description: Times that a shard came back with fewer keys than it had; absent while there was none.
+                properties:
+                  recent:
+                    default: []
+                    description: The last eight, oldest first.
+                    items:
+                      description: One data loss or OOM kill.
+                      properties:
+                        at:
+                          default: ''
+                          description: When it happened or was detected, in RFC 3339 format.
+                          type: string
+                        id:
+                          default: ''
+                          description: The id of the killed container, or the boot id of the process that serves after the loss.
+                          type: string
+                        message:
+                          default: ''
+                          description: What happened.
+                          type: string
+                      type: object
+                    maxItems: 8
+                    type: array
+                  total:
+                    default: 0
+                    description: How many there were in the life of the cluster.
+                    format: int64
+                    type: integer
+                type: object
               endpoints:
                 description: Where clients connect to.
                 properties:
@@ -1637,6 +1668,33 @@ spec:
                   True once all slots had an owner: from then on a slot without one is a loss, not a
                   beginning.
                 type: boolean
+              lastServed:
+                description: The process that last served each shard. The next one is compared with it to detect a loss.
+                items:
+                  description: A shard's primary process, as it was last seen.
+                  properties:
+                    bootId:
+                      default: ''
+                      description: The random id of the process, which is new at each start.
+                      type: string
+                    keys:
+                      default: 0
+                      description: Its number of keys; small changes are not written.
+                      format: int64
+                      type: integer
+                    offset:
+                      default: 0
+                      description: Its replication offset; a change alone is not written.
+                      format: int64
+                      type: integer
+                    shard:
+                      default: 0
+                      description: Number of the shard.
+                      format: int32
+                      type: integer
+                  type: object
+                maxItems: 256
+                type: array
               newerNodeImage:
                 description: The image that the next restart takes; absent while that is the same one.
                 maxLength: 512
@@ -1663,6 +1721,36 @@ spec:
                 description: The generation of the object that this status speaks of.
                 format: int64
                 type: integer
+              oomKills:
+                description: Times that a container was OOM-killed; absent while there was none.
+                properties:
+                  recent:
+                    default: []
+                    description: The last eight, oldest first.
+                    items:
+                      description: One data loss or OOM kill.
+                      properties:
+                        at:
+                          default: ''
+                          description: When it happened or was detected, in RFC 3339 format.
+                          type: string
+                        id:
+                          default: ''
+                          description: The id of the killed container, or the boot id of the process that serves after the loss.
+                          type: string
+                        message:
+                          default: ''
+                          description: What happened.
+                          type: string
+                      type: object
+                    maxItems: 8
+                    type: array
+                  total:
+                    default: 0
+                    description: How many there were in the life of the cluster.
+                    format: int64
+                    type: integer
+                type: object
               operation:
                 description: What the operator is at.
                 properties:
@@ -1901,7 +1989,7 @@ spec:
           rule: has(self.status) || self.metadata.name.matches('^[a-z][^.]*$')
         - fieldPath: .spec.storage.size
           message: volumes can grow but not shrink
-          rule: '!has(self.spec.storage) || !has(oldSelf.spec.storage) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)'
+          rule: '!has(self.spec.storage) || !has(oldSelf.spec.storage) || [[self.spec.storage.size, oldSelf.spec.storage.size].map(size, quantity(string(size).upperAscii().replace(''IB'', ''B'').replace(''B'', ''i'').replace(''I'', ''i'').replace(''K'', ''k'').replace(''ki'', ''Ki'')))].all(sizes, sizes[0].compareTo(sizes[1]) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && sizes[0].compareTo(quantity(oldSelf.status.volumeSize)) >= 0))'
     served: true
     storage: true
     subresources:
