@@ -110,7 +110,7 @@ pub async fn observe(
         memory.outdate_unwatched();
     }
     let passwords = kube::secrets(world, key, &object, memory).await?;
-    let control_password = passwords.of(SecretPurpose::Internal);
+    let control_password = passwords.of(SecretPurpose::Internal).map(references::control_password);
     let made = SecretPurpose::DefaultUser;
     if let Some(password) = passwords.of(made) {
         let reference = SecretKey { name: made.secret_name(&key.name), key: made.key().to_owned() };
@@ -126,6 +126,7 @@ pub async fn observe(
     if let Some(password) = &control_password {
         nodes::ask_all(world, key, &mut observed.pods, password, memory).await;
     }
+    observed.certificate = references::certificate(key, &object.spec, memory, &observed);
     // No failover waits for what can as well be read later.
     let is_just_silent =
         |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..HURRY_MS });

@@ -102,7 +102,8 @@ pub enum ObstacleKind {
     ContainerNotRunning,
 }
 
-/// SHA-256 of a password, 64 hexadecimal digits, as the engine's users have it.
+/// SHA-256 of a password, 64 hexadecimal digits, as the engine's users have it. A password that
+/// ends in a line break has two, separated by a space: without the line break, then with it.
 pub type PasswordDigest = String;
 
 /// What is known of a certificate in a Secret.
@@ -110,7 +111,7 @@ pub type PasswordDigest = String;
 pub enum CertificateFact {
     /// It can be used as far as can be seen from here.
     Readable(CertificateState),
-    /// It is not there or makes no sense.
+    /// It is missing, or a new pod could not serve or join the running nodes with it.
     Unusable {
         /// Why, in a sentence.
         why: String,

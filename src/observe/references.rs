@@ -78,7 +78,6 @@ pub(super) async fn observe(
             observed.passwords.insert(reference.clone(), digest.clone());
         }
     }
-    observed.certificate = certificate(key, &object.spec, memory, observed);
     let name = users_name(&key.name);
     if !memory.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
@@ -130,8 +129,21 @@ fn bare(password: &[u8]) -> &[u8] {
     password.strip_suffix(b"\r").unwrap_or(password)
 }
 
-pub(super) fn digest(password: &[u8]) -> PasswordDigest {
-    let digest = ring::digest::digest(&ring::digest::SHA256, bare(password));
+/// The control password as nodes read it.
+pub(super) fn control_password(mut exact: String) -> String {
+    exact.truncate(bare(exact.as_bytes()).len());
+    exact
+}
+
+/// Both forms of a password that ends in a line break: applications send either.
+pub(super) fn digest(exact: &[u8]) -> PasswordDigest {
+    let mut forms = vec![sha256(bare(exact)), sha256(exact)];
+    forms.dedup();
+    forms.join(" ")
+}
+
+fn sha256(password: &[u8]) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, password);
     digest.as_ref().iter().fold(String::new(), |mut text, byte| {
         // Writing into a string cannot fail.
         let _ = write!(text, "{byte:02x}");
@@ -157,7 +169,7 @@ mod tests {
         let facts = SecretFacts::of(&secret(&[("a", "geheim"), ("b", "geheim\n"), ("c", "\n")]));
         let digest = "addb0f5e7826c857d7376d1bd9bc33c0c544790a2eac96144a8af22b1298c940";
         assert_eq!(facts.digests.get("a").map(String::as_str), Some(digest));
-        assert_eq!(facts.digests.get("b"), facts.digests.get("a"));
+        assert_eq!(facts.digests["b"], format!("{digest} {}", sha256(b"geheim\n")));
         assert_eq!(facts.digests.get("c"), None);
     }
 }

@@ -194,6 +194,18 @@ fn apply_stateful_set(context: &Context<'_>, shard: u16, plan: &mut Plan) {
         let message = "the StatefulSet is on its way out and is needed again".to_owned();
         plan.wait(super::WaitingFor::Deletion, &object.name, message);
     } else if set.is_none_or(|set| set.applied_hash != object.hash || set.replicas != pods) {
-        plan.steps.push(Step::Apply(Box::new(object)));
+        let makes_pods =
+            set.is_none_or(|set| set.replicas < pods || set.revision != context.revision);
+        match &context.observed.certificate {
+            // Such a pod could not join. At birth there is nothing to lose, and pods wait for it.
+            Some(CertificateFact::Unusable { why })
+                if makes_pods && context.observed.carried.formed =>
+            {
+                let message =
+                    format!("pods stay as they are until the certificate can be used: {why}");
+                plan.wait(super::WaitingFor::Secret, &context.cluster.name, message);
+            }
+            _ => plan.steps.push(Step::Apply(Box::new(object))),
+        }
     }
 }

@@ -339,7 +339,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         let password = observed.passwords.get(&cluster.password());
         let is_behind = |member: &&Member<'_>| {
             let has = &member.state.password_digest;
-            password.is_some_and(|wished| !has.is_empty() && has != wished)
+            password.is_some_and(|wished| !has.is_empty() && wished.split(' ').next() != Some(has))
         };
         if let Some(member) = self.topology.members.values().find(is_behind) {
             let message = format!("{} has another password of the default user", member.pod.name);
@@ -377,12 +377,14 @@ impl<'f, 'a> Facts<'f, 'a> {
 
     fn tls_ready(&self) -> Judgement {
         if let Some(CertificateFact::Unusable { why }) = &self.observed.certificate {
-            return (false, "CertificateUnusable", why.clone());
+            let is_over = self.certificate().is_some_and(|c| c.not_after_ms <= self.observed.at_ms);
+            let reason = if is_over { "CertificateExpired" } else { "CertificateUnusable" };
+            return (false, reason, why.clone());
         }
         let mut members = self.topology.members.values();
         if let Some(member) = members.find(|member| !member.state.certificate_fault.is_empty()) {
             let (name, fault) = (&member.pod.name, &member.state.certificate_fault);
-            return (false, "CertificateRefused", format!("{name} keeps the former one: {fault}"));
+            return (false, "CertificateRefused", format!("{name} reports: {fault}"));
         }
         let Some(shown) = self.certificate() else {
             return no("CertificateUnusable", "it was not looked at yet");

@@ -146,7 +146,8 @@ fn of_conditions(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> 
             || is(ConditionType::DiskPressure)
             || is(ConditionType::PodsBlocked);
         let is_unsafe = is(ConditionType::MemorySafe) && !holds && condition.reason != "NoPods";
-        if is_alarm && holds || is_unsafe {
+        let is_tls_broken = is(ConditionType::TLSReady) && !holds;
+        if is_alarm && holds || is_unsafe || is_tls_broken {
             events.push(note(true, &condition.reason, condition.message.clone()));
         } else if is(ConditionType::Ready) && condition.reason == "InvalidSpec" {
             events.push(note(true, "InvalidSpec", condition.message.clone()));

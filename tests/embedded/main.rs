@@ -8,6 +8,7 @@ mod failing_api;
 mod foreign_objects;
 mod made_anew;
 mod operator;
+mod secrets;
 mod silent_api;
 mod sizes;
 mod stand_ins;

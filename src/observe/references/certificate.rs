@@ -49,6 +49,17 @@ impl Bundle {
         }
         Ok(())
     }
+
+    /// A running node that would not connect with a new pod. Only slot owners count: a pod that
+    /// never joined because it has another CA must stay replaceable.
+    fn distrusting_pod<'a>(&self, observed: &'a Observed, now: UnixTime) -> Option<&'a str> {
+        let own = self.chain.trust(&self.roots, now);
+        let pod = observed.pods.iter().find(|pod| {
+            let owner = pod.view.state().filter(|state| !state.slots.is_empty());
+            owner.and_then(|state| state.trust.as_ref()).is_some_and(|its| own.conflicts_with(its))
+        });
+        pod.map(|pod| pod.name.as_str())
+    }
 }
 
 /// Judges the Secret of `tls`, which is `None` when it does not exist. `observed` must already have
@@ -68,9 +79,17 @@ pub(super) fn judge(
     };
     let now = UnixTime::since_unix_epoch(Duration::from_millis(observed.at_ms as u64) + CLOCK_SKEW);
     let verdict = bundle.verify(tls.bus, &hostnames(key, spec), now);
-    match verdict.and_then(|()| bundle.chain.describe()) {
-        Ok(state) => CertificateFact::Readable(state),
-        Err(defect) => unusable(&format!("tls.crt: {defect}")),
+    let state = match verdict.and_then(|()| bundle.chain.describe()) {
+        Ok(state) => state,
+        Err(defect) => return unusable(&format!("tls.crt: {defect}")),
+    };
+    match tls.bus.then(|| bundle.distrusting_pod(observed, now)).flatten() {
+        None => CertificateFact::Readable(state),
+        Some(pod) => unusable(&format!(
+            "a new pod and the running pod {pod} would not trust each other's CA; wait up to 2 \
+             minutes if {pod} mounts this Secret, otherwise put both CAs into ca.crt of this \
+             Secret and of the one it mounts"
+        )),
     }
 }
 
