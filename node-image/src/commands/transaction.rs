@@ -137,11 +137,8 @@ fn run_queued(ctx: &mut Ctx<'_>, command: &'static Command, args: &[&[u8]]) {
 
 /// A watched key whose time is over counts as changed, though nobody has looked at it.
 fn watched_key_expired(core: &mut Core, id: ClientId, now_ms: i64) -> bool {
-    let watching = match core.clients.get(id) {
-        Some(client) => client.watching.clone(),
-        None => return false,
-    };
-    for (db, key) in &watching {
+    let Some(client) = core.clients.get(id) else { return false };
+    for (db, key) in &client.watching {
         core.store.contains(*db, key, now_ms);
     }
     // What the store has just removed is told to the watchers.
@@ -176,12 +173,11 @@ fn watch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         // A key whose time was over before it was watched is not a change.
         ctx.core.store.contains(db, key, now_ms);
         ctx.core.collect_expired();
-        ctx.core.watched.add(id, db, key);
-        if let Some(client) = ctx.core.clients.get_mut(id) {
-            let watched = (db, key.to_vec());
-            if !client.watching.contains(&watched) {
-                client.watching.push(watched);
-            }
+        // Once the transaction has failed, further keys cannot change its outcome.
+        if let Some(client) = ctx.core.clients.get_mut(id).filter(|client| !client.watch_failed)
+            && ctx.core.watched.add(id, db, key)
+        {
+            client.watching.push((db, key.to_vec()));
         }
     }
     ctx.reply.ok();
