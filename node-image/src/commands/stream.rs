@@ -3,6 +3,7 @@
 mod access;
 mod add;
 mod claim;
+mod claims;
 mod groups;
 mod ids;
 mod inspect;

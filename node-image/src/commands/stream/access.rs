@@ -77,41 +77,7 @@ pub(super) fn no_such_group(key: &[u8], group: &[u8]) -> CommandError {
     CommandError::text(format!("NOGROUP No such consumer group '{group}' for key name '{key}'"))
 }
 
-/// What replicas are told about an entry that is pending: by whom, since when, how often.
-pub(super) struct Claimed {
-    pub(super) id: StreamId,
-    pub(super) consumer: Vec<u8>,
-    pub(super) delivered_ms: i64,
-    pub(super) deliveries: u64,
-    /// The last id that the group had read by then.
-    pub(super) last_id: StreamId,
-}
-
 impl Ctx<'_> {
-    /// Replicas give the entry to the consumer as it was given here.
-    pub(super) fn effect_claimed(&mut self, key: &[u8], group: &[u8], claimed: &Claimed) {
-        let (id, last_id) = (claimed.id.to_string(), claimed.last_id.to_string());
-        let time = claimed.delivered_ms.to_string();
-        let deliveries = claimed.deliveries.to_string();
-        let words: [&[u8]; 14] = [
-            b"XCLAIM",
-            key,
-            group,
-            &claimed.consumer,
-            b"0",
-            id.as_bytes(),
-            b"TIME",
-            time.as_bytes(),
-            b"RETRYCOUNT",
-            deliveries.as_bytes(),
-            b"FORCE",
-            b"JUSTID",
-            b"LASTID",
-            last_id.as_bytes(),
-        ];
-        self.effect(&words);
-    }
-
     /// Replicas note how far the group has read.
     pub(super) fn effect_position(
         &mut self,

@@ -1,6 +1,6 @@
 //! XCLAIM and XAUTOCLAIM: pending entries get another consumer.
 //!
-//! Replicas and the file get XCLAIM of each entry with absolute times and counts. An entry that is
+//! Replicas and the file get XCLAIM with absolute times and counts (`claims.rs`). An entry that is
 //! no longer in the stream stops being pending; the same XCLAIM tells it, since it finds no entry
 //! there either.
 //!
@@ -9,7 +9,8 @@
 use holdfast_store::stream::{Group, Log, Pending, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;
 
-use super::access::{Claimed, no_group, write_entry, write_id};
+use super::access::{no_group, write_entry, write_id};
+use super::claims::Claims;
 use super::ids;
 use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{integer_or, is_word};
@@ -88,27 +89,21 @@ struct Changes {
     is_new: bool,
     /// The group's position, when only that was told.
     position: Option<(StreamId, Option<u64>)>,
-    claimed: Vec<Claimed>,
+    claimed: Claims,
+    /// How far the group has read.
+    last_id: StreamId,
 }
 
 impl Changes {
-    fn note(&mut self, id: StreamId, pending: &Pending, last_id: StreamId) {
-        self.claimed.push(Claimed {
-            id,
-            consumer: pending.consumer.to_vec(),
-            delivered_ms: pending.delivered_ms,
-            deliveries: pending.deliveries,
-            last_id,
-        });
+    fn note(&mut self, id: StreamId, pending: &Pending) {
+        self.claimed.push(id, &pending.consumer, pending.delivered_ms, pending.deliveries);
     }
 
     fn tell(&self, ctx: &mut Ctx<'_>, key: &[u8], group: &[u8]) {
         if self.is_new {
             ctx.notify(EventClass::Stream, "xgroup-createconsumer", key);
         }
-        for claimed in &self.claimed {
-            ctx.effect_claimed(key, group, claimed);
-        }
+        self.claimed.propagate(ctx, (key, group), Some(self.last_id));
         if let Some(position) = self.position {
             ctx.effect_position(key, group, position);
         }
@@ -141,6 +136,7 @@ pub(super) fn xclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
                 group.last_id = options.last_id;
                 changes.position = Some((group.last_id, group.entries_read));
             }
+            changes.last_id = group.last_id;
             let mark = reply.mark();
             let mut written = 0;
             for id in &options.ids {
@@ -173,7 +169,7 @@ fn claim(
     let pending = group.pending().get(id).cloned();
     if log.get(id).is_none() {
         if let Some(pending) = pending {
-            changes.note(id, &pending, group.last_id);
+            changes.note(id, &pending);
             group.acknowledge(id);
         }
         return false;
@@ -194,16 +190,14 @@ fn claim(
     changes.is_new |= group.see(consumer, now_ms);
     group.assign(id, consumer, options.delivered_ms, deliveries);
     group.note_active(consumer, Some(now_ms));
-    if let Some(pending) = group.pending().get(id) {
-        changes.note(id, pending, group.last_id);
-    }
+    changes.claimed.push(id, consumer, options.delivered_ms, deliveries);
     true
 }
 
 fn write_claimed(log: &Log, id: StreamId, just_id: bool, reply: &mut ReplyBuf) {
-    match log.get(id) {
-        Some(entry) if !just_id => write_entry(reply, &entry),
-        _ => write_id(reply, id),
+    match if just_id { None } else { log.get(id) } {
+        Some(entry) => write_entry(reply, &entry),
+        None => write_id(reply, id),
     }
 }
 
@@ -254,7 +248,7 @@ pub(super) fn xautoclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
     let changes = keys.change_stream(key, Missing::Skip, |stream, _| {
         let Stream { log, groups } = stream;
         groups.change(name, |group| {
-            let mut changes = Changes::default();
+            let mut changes = Changes { last_id: group.last_id, ..Changes::default() };
             claim_idle(log, group, (consumer, now_ms), &options, &mut changes, reply);
             changes
         })
@@ -276,23 +270,22 @@ fn claim_idle(
 ) {
     let looks = options.count.saturating_mul(LOOKS_PER_CLAIM);
     let mut left = options.count;
-    let (mut claimed, mut gone, mut next) = (Vec::new(), Vec::new(), None);
+    let mut claimed = Vec::with_capacity(left.min(group.pending().len()));
+    let (mut gone, mut next) = (Vec::new(), None);
     for (looked, (id, pending)) in group.pending().iter_from(options.start).enumerate() {
         if looked == looks || left == 0 {
             next = Some(id);
             break;
         }
         if log.get(id).is_none() {
-            changes.note(id, pending, group.last_id);
+            changes.note(id, pending);
             gone.push(id);
             left -= 1;
         } else {
             let idle_ms = now_ms.wrapping_sub(pending.delivered_ms);
             if options.idle_min_ms == 0 || idle_ms >= options.idle_min_ms {
                 let deliveries = pending.deliveries.wrapping_add(u64::from(!options.just_id));
-                let consumer = consumer.into();
-                let pending = Pending { consumer, delivered_ms: now_ms, deliveries };
-                changes.note(id, &pending, group.last_id);
+                changes.claimed.push(id, consumer, now_ms, deliveries);
                 claimed.push((id, deliveries));
                 left -= 1;
             }

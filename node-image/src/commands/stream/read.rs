@@ -1,7 +1,7 @@
 //! XREAD and XREADGROUP: what is new in several streams, or a consumer's own history.
 //!
 //! A command that waits is run again as a request in which `$` has become the id that it meant.
-//! What a group gives to a consumer reaches replicas as XCLAIM of each entry, and as the group's
+//! What a group gives to a consumer reaches replicas as XCLAIM (`claims.rs`), and as the group's
 //! new position; history changes only when and how often an entry was given, which replicas are
 //! not told.
 //!
@@ -10,7 +10,8 @@
 use holdfast_store::stream::{Group, Log, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;
 
-use super::access::{Claimed, no_group, write_entry, write_id};
+use super::access::{no_group, write_entry, write_id};
+use super::claims::Claims;
 use super::ids;
 use super::range::entry_count;
 use crate::commands::keyspace::{DONE, Ended, Missing};
@@ -267,7 +268,7 @@ fn serve_group(
         let Stream { log, groups } = stream;
         groups.change(name, |group| {
             let is_new = group.see(consumer, now_ms);
-            let mut given = Given { is_new, claimed: Vec::new(), position: None };
+            let mut given = Given { is_new, claimed: Claims::default(), position: None };
             write_key(reply, key);
             match place {
                 After::New => given.take(log, group, consumer, (now_ms, count, no_ack), reply),
@@ -284,7 +285,7 @@ fn serve_group(
 /// What XREADGROUP did to a group.
 struct Given {
     is_new: bool,
-    claimed: Vec<Claimed>,
+    claimed: Claims,
     position: Option<(StreamId, Option<u64>)>,
 }
 
@@ -313,15 +314,11 @@ impl Given {
             written += 1;
             if !no_ack {
                 group.assign(id, consumer, now_ms, 1);
-                group.note_active(consumer, Some(now_ms));
-                self.claimed.push(Claimed {
-                    id,
-                    consumer: consumer.to_vec(),
-                    delivered_ms: now_ms,
-                    deliveries: 1,
-                    last_id: id,
-                });
+                self.claimed.push(id, consumer, now_ms, 1);
             }
+        }
+        if !self.claimed.is_empty() {
+            group.note_active(consumer, Some(now_ms));
         }
         self.position = Some((group.last_id, group.entries_read));
         reply.array_at(mark, written);
@@ -336,9 +333,7 @@ impl Given {
             }
             ctx.notify(EventClass::Stream, "xgroup-createconsumer", key);
         }
-        for claimed in &self.claimed {
-            ctx.effect_claimed(key, group, claimed);
-        }
+        self.claimed.propagate(ctx, (key, group), None);
         if let Some(position) = self.position {
             ctx.effect_position(key, group, position);
         }
