@@ -11,6 +11,8 @@
 //!
 //! Not known here: characters; everything is bytes.
 
+use holdfast_wire::slot::{Slot, key_slot, slot_prefix};
+
 /// Runs of stars that a match may use.
 const STARS_MAX: usize = 1_000;
 
@@ -22,6 +24,15 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 /// The same, with ASCII letters of both cases equal.
 pub fn matches_any_case(pattern: &[u8], text: &[u8]) -> bool {
     matches_with(pattern, text, true)
+}
+
+/// The slot of every key that matches the pattern, if there is only one: the pattern has a whole
+/// hash tag before its first special character, or has no special character.
+pub fn slot_of(pattern: &[u8]) -> Option<Slot> {
+    match pattern.iter().position(|byte| b"*?[\\".contains(byte)) {
+        Some(special) => slot_prefix(pattern.get(..special)?).map(key_slot),
+        None => Some(key_slot(pattern)),
+    }
 }
 
 fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
@@ -119,6 +130,16 @@ fn in_range(from: u8, to: u8, byte: u8, any_case: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_literal_hash_tag_or_a_literal_key_decides_the_slot() {
+        for (pattern, key) in [("{t}*", "t"), ("a:{t}:?{u}", "t"), ("a", "a"), ("{}{t}", "{}{t}")] {
+            assert_eq!(slot_of(pattern.as_bytes()), Some(key_slot(key.as_bytes())), "{pattern}");
+        }
+        for pattern in ["*", "*{t}", "?{t}", "{t*}", "{[tu]}", "{t*", "{}{t}*", "{\\t}", "a*"] {
+            assert_eq!(slot_of(pattern.as_bytes()), None, "{pattern}");
+        }
+    }
 
     #[test]
     fn patterns_fit_as_documented() {

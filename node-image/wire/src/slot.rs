@@ -52,19 +52,21 @@ pub fn slot_prefix(key: &[u8]) -> Option<&[u8]> {
 }
 
 /// The first texts of one to three digits and letters that hash to each slot.
-static TAGS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let letters = || (b'0'..=b'9').chain(b'A'..=b'Z').chain(b'a'..=b'z').map(char::from);
-    let one = letters().map(String::from);
-    let longer = |texts: Vec<String>| -> Vec<String> {
-        texts.iter().flat_map(|text| letters().map(move |last| format!("{text}{last}"))).collect()
-    };
-    let two = longer(one.clone().collect());
-    let three = longer(two.clone());
-    let mut tags = vec![String::new(); usize::from(SLOTS)];
-    for text in one.chain(two).chain(three) {
-        let slot = usize::from(crc16(text.as_bytes()) % SLOTS);
-        if let Some(tag) = tags.get_mut(slot).filter(|tag| tag.is_empty()) {
-            *tag = text;
+static TAGS: LazyLock<Vec<[u8; 3]>> = LazyLock::new(|| {
+    const LETTERS: &[u8] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    // Shorter texts end with zero bytes.
+    let mut tags = vec![[0; 3]; usize::from(SLOTS)];
+    for len in 1..=3 {
+        for mut number in 0..LETTERS.len().pow(len as u32) {
+            let mut text = [0; 3];
+            for letter in text[..len].iter_mut().rev() {
+                *letter = LETTERS[number % LETTERS.len()];
+                number /= LETTERS.len();
+            }
+            let tag = &mut tags[usize::from(crc16(&text[..len]) % SLOTS)];
+            if *tag == [0; 3] {
+                *tag = text;
+            }
         }
     }
     tags
@@ -72,7 +74,8 @@ static TAGS: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// A short text that hashes to a slot, for names that must find its owner: the same as Valkey's.
 pub fn tag_of_slot(slot: Slot) -> &'static str {
-    TAGS.get(usize::from(slot.0)).map_or("", String::as_str)
+    let tag = TAGS.get(usize::from(slot.0)).and_then(|tag| std::str::from_utf8(tag).ok());
+    tag.unwrap_or_default().trim_end_matches('\0')
 }
 
 fn hash_tag(key: &[u8]) -> &[u8] {

@@ -73,7 +73,7 @@ pub(super) fn cluster_scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome,
     let (words, only) = take_slot(args.get(2..).unwrap_or_default())?;
     let options = ScanOptions::parse(&words, 0, true)?;
     if cursor == b"0" {
-        let first = At { slot: only.unwrap_or(Slot(0)), place: 0 };
+        let first = At { slot: only.or(options.slot()).unwrap_or(Slot(0)), place: 0 };
         write(ctx, "0", Some(first), &[]);
         return Ok(Outcome::Done);
     }
@@ -82,11 +82,13 @@ pub(super) fn cluster_scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome,
     if only.is_some_and(|only| only != at.slot) {
         return Err(CommandError::new("ERR Cursor slot mismatch with SLOT argument"));
     }
+    // No other slot has keys that fit a pattern with a hash tag.
+    let is_last = only.is_some() || options.slot() == Some(at.slot);
     let (mut found, mut expired) = (Vec::new(), Vec::new());
     let mut next = Some(at);
     for _ in 0..options.steps() {
         next = step(ctx, at, &options, &mut found, &mut expired)
-            .or_else(|| if only.is_some() { None } else { next_filled(ctx.core, at.slot) });
+            .or_else(|| if is_last { None } else { next_filled(ctx.core, at.slot) });
         match next {
             Some(next) if found.len() < options.count && is_here(ctx.core, next.slot) => at = next,
             _ => break,
@@ -113,9 +115,8 @@ fn step(
         return None;
     }
     let cursor = at.place << SLOT_BITS | u64::from(at.slot.0);
-    let next = look_at_keys(ctx, cursor, options, found, expired);
-    let goes_on = next != 0 && next % u64::from(SLOTS) == u64::from(at.slot.0);
-    goes_on.then_some(At { slot: at.slot, place: next >> SLOT_BITS })
+    let next = look_at_keys(ctx, (Some(at.slot), cursor), options, found, expired);
+    (next != 0).then_some(At { slot: at.slot, place: next >> SLOT_BITS })
 }
 
 /// The next slot with keys here, or that others may have keys of, behind this one.

@@ -2,10 +2,12 @@
 //!
 //! A step of SCAN looks at about COUNT buckets' worth of keys. Where a pattern or a type leaves
 //! little over, it goes on for ten times as many, then returns with what there is.
+//! In cluster mode, a pattern such as `{tag}*` confines SCAN and KEYS to the slot of its tag.
 
-use holdfast_store::glob;
 use holdfast_store::number::parse_u64;
+use holdfast_store::{KeyView, glob};
 use holdfast_wire::resp::ReplyBuf;
+use holdfast_wire::slot::Slot;
 
 use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
@@ -90,6 +92,11 @@ impl<'a> ScanOptions<'a> {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
     }
 
+    /// The only slot whose keys can fit the pattern, if there is one.
+    pub(in crate::commands) fn slot(&self) -> Option<Slot> {
+        self.pattern.and_then(glob::slot_of)
+    }
+
     /// Walks a collection on from a cursor, until enough is found: `step` looks at a little more,
     /// keeps what fits, and gives the next cursor. Each element is `parts` entries of what is kept.
     pub(in crate::commands) fn walk(
@@ -125,15 +132,15 @@ pub(in crate::commands) fn write_scan(reply: &mut ReplyBuf, cursor: u64, found: 
 }
 
 /// Shows one bucket of keys at a cursor: what fits is found, what is over is told apart. Gives the
-/// next cursor.
+/// next cursor. With a slot, the walk ends with that slot.
 pub(in crate::commands) fn look_at_keys(
     ctx: &Ctx<'_>,
-    cursor: u64,
+    (slot, cursor): (Option<Slot>, u64),
     options: &ScanOptions<'_>,
     found: &mut Vec<Vec<u8>>,
     expired: &mut Vec<Vec<u8>>,
 ) -> u64 {
-    ctx.core.store.scan(ctx.db, cursor, 1, |view| {
+    let show = |view: KeyView<'_>| {
         let type_name = view.value_type().name();
         let other_type = options.type_name.is_some_and(|wanted| !is_word(wanted, type_name));
         if other_type || !options.fits(view.key) {
@@ -141,7 +148,11 @@ pub(in crate::commands) fn look_at_keys(
         }
         let list = if view.is_expired(ctx.now_ms) { &mut *expired } else { &mut *found };
         list.push(view.key.to_vec());
-    })
+    };
+    match slot {
+        Some(slot) => ctx.core.store.scan_slot(ctx.db, slot, cursor, show),
+        None => ctx.core.store.scan(ctx.db, cursor, 1, show),
+    }
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]`
@@ -149,8 +160,10 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
     let cursor = ScanOptions::parse_cursor(args[1])?;
     let options = ScanOptions::parse(args, 2, true)?;
     let mut expired: Vec<Vec<u8>> = Vec::new();
-    let (cursor, found) = options
-        .walk(cursor, 1, |cursor, found| look_at_keys(ctx, cursor, &options, found, &mut expired));
+    let slot = options.slot().filter(|_| ctx.core.is_cluster());
+    let (cursor, found) = options.walk(cursor, 1, |cursor, found| {
+        look_at_keys(ctx, (slot, cursor), &options, found, &mut expired)
+    });
     // Looking at them removes those whose time has come, where this node may.
     for key in &expired {
         ctx.keys().contains(key);
@@ -164,11 +177,17 @@ pub(super) fn keys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
     let now_ms = ctx.now_ms;
     let mark = ctx.reply.mark();
     let mut count = 0;
-    for view in ctx.core.store.visible_keys(ctx.db) {
+    let show = |view: KeyView<'_>| {
         if glob::matches(args[1], view.key) && !view.is_expired(now_ms) {
             ctx.reply.bulk(view.key);
             count += 1;
         }
+    };
+    let store = &ctx.core.store;
+    match glob::slot_of(args[1]).filter(|_| ctx.core.is_cluster()) {
+        Some(slot) if store.hidden_slots().contains(slot) => {}
+        Some(slot) => store.keys_of_slot(ctx.db, slot).for_each(show),
+        None => store.visible_keys(ctx.db).for_each(show),
     }
     ctx.reply.array_at(mark, count);
     DONE

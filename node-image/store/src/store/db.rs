@@ -6,7 +6,7 @@
 //!
 //! Not known here: cuts and the expiry rule; whoever changes a table has taken care of both.
 
-use holdfast_wire::slot::{Slot, SlotSet};
+use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
 use crate::{
     entry::{Entry, Fresh, allocated},
@@ -65,7 +65,11 @@ pub(crate) struct Db {
 struct SlotIndex {
     occupied: SlotSet,
     expiring: SlotSet,
+    /// How many keys each block of slots has, to find the n-th key without visiting every slot.
+    block_lens: [usize; SLOTS as usize / BLOCK_SLOTS],
 }
+
+const BLOCK_SLOTS: usize = 64;
 
 impl SlotIndex {
     fn note(&mut self, slot: usize, table: Option<&SlotTable>) {
@@ -84,7 +88,8 @@ impl SlotIndex {
 
 impl Db {
     pub(crate) fn new(id: usize, slots: usize) -> Self {
-        let index = SlotIndex { occupied: SlotSet::new(), expiring: SlotSet::new() };
+        let index =
+            SlotIndex { occupied: SlotSet::new(), expiring: SlotSet::new(), block_lens: [0; _] };
         let index = (slots > 1).then(|| Box::new(index));
         let slots = (0..slots).map(|_| None).collect();
         Self { id, slots, len: 0, expiring: 0, with_fields: 0, table_bytes: 0, index }
@@ -92,7 +97,8 @@ impl Db {
 
     /// What it takes of the heap without any key.
     pub(crate) fn empty_bytes(&self) -> usize {
-        let sets = self.index.as_ref().map_or(0, |_| 2 * size_of::<[u64; 256]>());
+        let sets =
+            self.index.as_ref().map_or(0, |_| 2 * size_of::<[u64; 256]>() + size_of::<SlotIndex>());
         self.slots.len() * size_of::<Option<Box<SlotTable>>>() + sets
     }
 
@@ -104,6 +110,30 @@ impl Db {
         }
         let has_some = |table: &SlotTable| !expiring || table.expiring > 0;
         (from..self.slots.len()).find(|slot| self.table(*slot).is_some_and(has_some))
+    }
+
+    /// The table that has the key at this position, counting through the slots in order.
+    pub(crate) fn table_of_nth(&self, mut position: usize) -> Option<&SlotTable> {
+        let mut reaches = |len: usize| {
+            let is_here = position < len;
+            position -= if is_here { 0 } else { len };
+            is_here
+        };
+        let block = match &self.index {
+            Some(index) => index.block_lens.iter().position(|len| reaches(*len))?,
+            None => 0,
+        };
+        let mut tables = self.slots.iter().skip(block * BLOCK_SLOTS).filter_map(Option::as_deref);
+        tables.find(|table| reaches(table.table.len()))
+    }
+
+    /// Counts keys that came to a slot, or left it.
+    fn count(&mut self, slot: usize, change: isize) {
+        self.len = self.len.wrapping_add_signed(change);
+        let index = self.index.as_mut();
+        if let Some(len) = index.and_then(|index| index.block_lens.get_mut(slot / BLOCK_SLOTS)) {
+            *len = len.wrapping_add_signed(change);
+        }
     }
 
     /// A table has come or gone, or got its first deadline or lost its last.
@@ -158,9 +188,9 @@ impl Db {
             table.earliest_ms = table.earliest_ms.min(entry.due_ms());
             self.with_fields += 1;
         }
-        self.len += 1;
         table.table.insert(hash, entry, seed);
         self.table_bytes = self.table_bytes + table.own_bytes() - before;
+        self.count(slot, 1);
         if is_news {
             self.note_slot(slot);
         }
@@ -207,7 +237,6 @@ impl Db {
         let before = table.own_bytes();
         let entry = table.table.remove(hash, key)?;
         table.bytes -= entry.bytes();
-        self.len -= 1;
         let mut is_news = false;
         if entry.deadline_ms() != NEVER {
             table.expiring -= 1;
@@ -225,6 +254,7 @@ impl Db {
             is_news = true;
         }
         self.table_bytes = self.table_bytes + after - before;
+        self.count(slot, -1);
         if is_news {
             self.note_slot(slot);
         }
@@ -278,7 +308,7 @@ impl Db {
     /// Takes the table of a slot out, whole.
     pub(crate) fn take(&mut self, slot: usize) -> Option<Box<SlotTable>> {
         let table = self.slots.get_mut(slot)?.take()?;
-        self.len -= table.table.len();
+        self.count(slot, -(table.table.len() as isize));
         self.expiring -= table.expiring;
         self.with_fields -= table.with_fields;
         self.table_bytes -= table.own_bytes();

@@ -142,8 +142,12 @@ impl Graveyard {
 impl Store {
     /// Removes all keys of a database: how many.
     pub fn flush_db(&mut self, db: usize) -> usize {
-        let slots = self.dbs.get(db).map_or(0, |db| db.slots.len());
-        (0..slots).map(|slot| self.flush_table(db, slot)).sum()
+        let (mut removed, mut from) = (0, 0);
+        while let Some(slot) = self.dbs.get(db).and_then(|db| db.next_slot(from, false)) {
+            removed += self.flush_table(db, slot);
+            from = slot + 1;
+        }
+        removed
     }
 
     /// Removes all keys: how many.

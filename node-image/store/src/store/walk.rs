@@ -6,11 +6,11 @@
 //!
 //! Not known here: patterns and types; commands filter what they are shown.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, cmp::Ordering};
 
 use holdfast_wire::slot::Slot;
 
-use super::{ExpiryRule, Store};
+use super::{ExpiryRule, Store, db::SlotTable};
 use crate::{
     entry::{Content, Entry},
     value::{Value, ValueType},
@@ -83,10 +83,33 @@ impl Store {
                 place = 0;
             }
             if place == 0 {
-                slot += 1;
+                slot = db.next_slot(slot + 1, false).unwrap_or(db.slots.len());
             }
         }
         0
+    }
+
+    /// Like [`Store::scan`] for one bucket of one slot, in cluster mode. Returns 0 at the end of
+    /// that slot. It accepts any cursor of [`Store::scan`], and the other way round.
+    pub fn scan_slot(
+        &self,
+        db: usize,
+        slot: Slot,
+        cursor: u64,
+        mut show: impl FnMut(KeyView<'_>),
+    ) -> u64 {
+        let slot = usize::from(slot.0);
+        let place = match ((cursor & ((1 << SLOT_BITS) - 1)) as usize).cmp(&slot) {
+            Ordering::Less => 0,
+            Ordering::Equal => (cursor >> SLOT_BITS) as u32,
+            Ordering::Greater => return 0,
+        };
+        let table = self.dbs.get(db).and_then(|db| db.table(slot));
+        let Some(table) = table.filter(|_| !self.is_hidden(slot)) else { return 0 };
+        match table.table.scan(place, |entry| show(entry.into())) {
+            0 => 0,
+            next => u64::from(next) << SLOT_BITS | slot as u64,
+        }
     }
 
     /// Every key of a database, expired ones included.
@@ -97,12 +120,27 @@ impl Store {
 
     /// The same without those that are hidden.
     pub fn visible_keys(&self, db: usize) -> impl Iterator<Item = KeyView<'_>> {
-        let slots = self.dbs.get(db).into_iter().flat_map(|db| db.slots.iter().enumerate());
-        let shown = slots.filter(|(slot, _)| !self.is_hidden(*slot));
-        shown
-            .filter_map(|(_, table)| table.as_deref())
-            .flat_map(|t| t.table.iter())
-            .map(KeyView::from)
+        let tables = self.visible_tables(db);
+        tables.flat_map(|table| table.table.iter()).map(KeyView::from)
+    }
+
+    fn visible_tables(&self, db: usize) -> impl Iterator<Item = &SlotTable> {
+        self.dbs.get(db).into_iter().flat_map(move |db| {
+            let next = |slot: &usize| db.next_slot(slot + 1, false);
+            let slots = std::iter::successors(db.next_slot(0, false), next);
+            slots.filter(|slot| !self.is_hidden(*slot)).filter_map(|slot| db.table(slot))
+        })
+    }
+
+    fn visible_table_of_nth(&self, db: usize, mut position: usize) -> Option<&SlotTable> {
+        if self.hidden.is_empty() {
+            return self.dbs.get(db)?.table_of_nth(position);
+        }
+        self.visible_tables(db).find(|table| {
+            let is_here = position < table.table.len();
+            position -= if is_here { 0 } else { table.table.len() };
+            is_here
+        })
     }
 
     /// Every key of a slot in one database, expired ones included. Nothing outside of cluster
@@ -122,6 +160,7 @@ impl Store {
     /// without such keys. Keys lie in the order of their hashes, so any of them are a fair sample.
     pub fn mean_ttl_ms(&self, db: usize, now_ms: i64) -> u64 {
         const LOOKS: usize = 1024;
+        const SAMPLES: usize = 64;
         let Some(db) = self.dbs.get(db).filter(|db| db.expiring > 0) else { return 0 };
         let slots =
             std::iter::successors(db.next_slot(0, true), |slot| db.next_slot(slot + 1, true));
@@ -129,6 +168,7 @@ impl Store {
         let ttls = entries.take(LOOKS).filter_map(Entry::expiry_ms).map(|at_ms| at_ms - now_ms);
         let (count, sum) = ttls
             .filter(|ttl_ms| *ttl_ms > 0)
+            .take(SAMPLES)
             .fold((0_u64, 0_u64), |all, ttl_ms| (all.0 + 1, all.1.saturating_add(ttl_ms as u64)));
         sum.checked_div(count).unwrap_or(0)
     }
@@ -139,14 +179,8 @@ impl Store {
         let mut drawn = None;
         for _ in 0..100 {
             let mut random = self.random.clone();
-            let target = self.dbs.get(db)?;
-            let mut index = random.below(self.visible_len(db).max(1) as u64) as usize;
-            let shown = target.slots.iter().enumerate().filter(|(slot, _)| !self.is_hidden(*slot));
-            let table = shown.filter_map(|(_, table)| table.as_deref()).find(|table| {
-                let here = index < table.table.len();
-                index = index.saturating_sub(if here { 0 } else { table.table.len() });
-                here
-            })?;
+            let position = random.below(self.visible_len(db).max(1) as u64) as usize;
+            let table = self.visible_table_of_nth(db, position)?;
             let entry = table.table.random(|| random.next_u64())?;
             let key: Box<[u8]> = entry.key().into();
             let expired = entry.is_expired(now_ms) && self.rule != ExpiryRule::Ignore;
