@@ -203,14 +203,19 @@ impl Client {
     }
 
     /// Makes room in `input` for so many bytes more. The first room is enough for most requests;
-    /// room for a large argument is made in steps of what has come, the last of which fits.
+    /// then it doubles. For an argument that makes up most of its request it grows in steps of
+    /// four times what has come, the last of which fits: each step is a copy.
     pub(crate) fn make_input_room(&mut self, count: usize) {
         let needed = self.input.len() + count;
         if needed <= self.input.capacity() {
             return;
         }
-        let wanted = self.parser.wanted().map_or(usize::MAX, |wanted| self.input_start + wanted);
-        let room = (2 * needed).max(INPUT_BYTES_MIN).min(wanted.max(needed));
+        let passed = self.parser.passed_bytes();
+        let wanted = self.parser.wanted().filter(|wanted| passed > 0 && passed <= wanted / 2);
+        // The read that completes the argument often brings more: options, or the next request.
+        let end = wanted.map(|wanted| self.input_start + wanted + (wanted / 16).min(64 * 1024));
+        let steps = std::iter::successors(end, |room| Some(room / 4));
+        let room = steps.take_while(|room| *room >= needed).last().unwrap_or(2 * needed);
         self.input.reserve_exact(room.max(INPUT_BYTES_MIN) - self.input.len());
     }
 

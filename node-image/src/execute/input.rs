@@ -158,8 +158,13 @@ impl Batch<'_> {
         match self.parser.next(self.input, self.at, &limits) {
             Ok(Step::Incomplete) => None,
             Ok(Step::Request { end }) => {
+                // A large request comes in pieces. The lane spares it the copies for an effect log
+                // that nobody reads.
                 let ran = with_args(self.input, self.parser.args(), |args| {
-                    run_request(core, id, args, &mut self.reply)
+                    match self.lane.pass(core, id, args, &mut self.reply) {
+                        Passed::No => run_request(core, id, args, &mut self.reply),
+                        Passed::Yes | Passed::Look => Ran::Yes,
+                    }
                 });
                 self.at = if ran == Ran::Paused { self.at } else { end };
                 Some(ran)
