@@ -204,18 +204,20 @@ impl Functions {
             forget(&engine, new.values())?;
             return Err(error);
         }
-        let mut gone = Vec::new();
+        // First all that are replaced: a function may move from one library to another.
+        let gone: Vec<Library> = new.keys().filter_map(|name| self.remove(name)).collect();
         for (name, library) in new {
-            gone.extend(self.libraries.insert(name, library));
+            for function in library.functions.keys() {
+                self.names.insert(function.to_ascii_lowercase(), (name.clone(), function.clone()));
+            }
+            self.libraries.insert(name, library);
         }
-        self.index();
         forget(&engine, gone.iter())
     }
 
     /// Removes a library; false when there is none of that name.
     pub fn delete(&mut self, name: &str) -> Result<bool, CommandError> {
-        let Some(library) = self.libraries.remove(name) else { return Ok(false) };
-        self.index();
+        let Some(library) = self.remove(name) else { return Ok(false) };
         if let Some(engine) = &self.engine {
             forget(engine, std::iter::once(&library))?;
         }
@@ -251,14 +253,12 @@ impl Functions {
         Ok(())
     }
 
-    fn index(&mut self) {
-        self.names.clear();
-        for (library, Library { functions, .. }) in &self.libraries {
-            for name in functions.keys() {
-                let place = (library.clone(), name.clone());
-                self.names.insert(name.to_ascii_lowercase(), place);
-            }
+    fn remove(&mut self, name: &str) -> Option<Library> {
+        let library = self.libraries.remove(name)?;
+        for function in library.functions.keys() {
+            self.names.remove(&function.to_ascii_lowercase());
         }
+        Some(library)
     }
 }
 

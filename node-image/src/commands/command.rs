@@ -4,6 +4,8 @@
 
 mod docs;
 
+use std::sync::OnceLock;
+
 use super::client::write_help;
 use super::spec::{Begin, Find, KeyUse};
 use super::{
@@ -93,10 +95,16 @@ pub const COMMANDS: &[Command] = &[Command {
 }];
 
 fn all(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    ctx.reply.array(table::all().len());
-    for command in table::all() {
-        write_command(ctx.reply, command);
-    }
+    // Cluster clients ask whenever they start, and the answer never changes.
+    static REPLIES: [OnceLock<Vec<u8>>; 2] = [const { OnceLock::new() }; 2];
+    let protocol = ctx.reply.protocol();
+    let bytes = REPLIES[usize::from(ctx.reply.is_resp3())].get_or_init(|| {
+        let mut reply = ReplyBuf::new(protocol);
+        reply.array(table::all().len());
+        table::all().iter().for_each(|command| write_command(&mut reply, command));
+        reply.into_bytes()
+    });
+    ctx.reply.raw(bytes);
     Ok(Outcome::Done)
 }
 

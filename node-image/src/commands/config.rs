@@ -74,16 +74,16 @@ pub const COMMANDS: &[Command] = &[Command {
 }];
 
 fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let patterns: Vec<Vec<u8>> =
-        args.iter().skip(2).map(|pattern| pattern.to_ascii_lowercase()).collect();
+    let patterns = args.iter().skip(2).map(|pattern| pattern.to_ascii_lowercase());
+    let (globs, names): (Vec<Vec<u8>>, Vec<Vec<u8>>) =
+        patterns.partition(|pattern| pattern.iter().any(|byte| b"*?[\\".contains(byte)));
     let mut found: Vec<(&str, String)> = Vec::new();
     for directive in TABLE {
         for name in [directive.name, directive.alias] {
-            let wanted = |pattern: &Vec<u8>| {
-                let same = pattern == name.as_bytes();
-                same || (!directive.is_hidden() && glob::matches(pattern, name.as_bytes()))
-            };
-            if !name.is_empty() && patterns.iter().any(wanted) {
+            let fits = |pattern: &Vec<u8>| glob::matches(pattern, name.as_bytes());
+            let is_wanted = names.iter().any(|wanted| wanted == name.as_bytes())
+                || (globs.iter().any(fits) && !directive.is_hidden());
+            if is_wanted && !name.is_empty() {
                 found.push((name, ctx.core.config.shown(directive)));
             }
         }

@@ -67,17 +67,15 @@ const SECTIONS: &[Section] = &[
 ];
 
 fn info(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let asked: Vec<String> =
-        args.iter().skip(1).map(|arg| String::from_utf8_lossy(arg).to_ascii_lowercase()).collect();
+    let asked = args.get(1..).unwrap_or_default();
+    let is_asked = |name: &str| asked.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    let by_default = asked.is_empty() || is_asked("default");
+    let (all, everything) = (is_asked("all"), is_asked("everything"));
     let wanted = |section: &Section| {
-        let by_default =
-            section.default && (asked.is_empty() || asked.iter().any(|word| word == "default"));
-        by_default
-            || asked.iter().any(|word| match word.as_str() {
-                "all" => section.name != "modules",
-                "everything" => true,
-                word => word == section.name,
-            })
+        everything
+            || (all && section.name != "modules")
+            || (by_default && section.default)
+            || is_asked(section.name)
     };
     let mut text = String::new();
     for section in SECTIONS.iter().filter(|section| wanted(section)) {
@@ -138,8 +136,9 @@ fn server(core: &mut Core, out: &mut String) {
 }
 
 fn clients(core: &mut Core, out: &mut String) {
-    let input = core.clients.iter().map(|client| client.input_peak).max().unwrap_or(0);
-    let output = core.clients.iter().map(|client| client.output.peak_bytes()).max().unwrap_or(0);
+    let (input, output) = core.clients.iter().fold((0, 0), |(input, output), client| {
+        (client.input_peak.max(input), client.output.peak_bytes().max(output))
+    });
     let _ = write!(
         out,
         "connected_clients:{}\r\ncluster_connections:{}\r\nmaxclients:{}\r\n\

@@ -10,7 +10,7 @@ use super::CommandError;
 use super::parse::integer;
 
 /// With at least so many times more elements than wished, distinct ones are drawn until there are
-/// enough; otherwise the unwished are thrown out of all.
+/// enough; otherwise they are picked in one pass over all.
 const SPARSE: usize = 3;
 
 /// More repetitions than this are refused: they would only fill the reply's buffer.
@@ -40,13 +40,16 @@ pub(super) fn distinct<T: Ord + Clone>(
         return all.collect();
     }
     if wanted * SPARSE > len {
-        let mut all: Vec<T> = all.collect();
-        for at in 0..wanted {
-            let other = at + random.below((all.len() - at) as u64) as usize;
-            all.swap(at, other);
+        let mut chosen = Vec::with_capacity(wanted);
+        for (left, element) in (1..=len).rev().zip(all) {
+            if (random.below(left as u64) as usize) < wanted - chosen.len() {
+                // Each goes to a random position, so that the order is random too.
+                let (last, other) = (chosen.len(), random.below(chosen.len() as u64 + 1) as usize);
+                chosen.push(element);
+                chosen.swap(last, other);
+            }
         }
-        all.truncate(wanted);
-        return all;
+        return chosen;
     }
     let mut seen = BTreeSet::new();
     let mut chosen = Vec::with_capacity(wanted);

@@ -155,8 +155,10 @@ pub fn merge_into(registers: &mut Registers, bytes: &[u8]) -> Result<(), Corrupt
         return Ok(());
     }
     sparse::each_run(body, |from, len, value| {
-        let run = registers.get_mut(from..from + len).unwrap_or_default();
-        run.iter_mut().for_each(|register| *register = (*register).max(value));
+        if value > 0 {
+            let run = registers.get_mut(from..from + len).unwrap_or_default();
+            run.iter_mut().for_each(|register| *register = (*register).max(value));
+        }
     })
 }
 
@@ -169,6 +171,13 @@ pub fn raise_all(
 ) -> Result<(), Corrupt> {
     if dense {
         make_dense(bytes)?;
+    }
+    if !is_sparse(bytes) {
+        let mut merged = *registers;
+        merge_into(&mut merged, bytes)?;
+        bytes.truncate(HEADER_BYTES);
+        dense::write(bytes, &merged);
+        return Ok(());
     }
     for (index, value) in registers.iter().enumerate().filter(|(_, value)| **value > 0) {
         raise(bytes, index, *value, sparse_bytes_max)?;

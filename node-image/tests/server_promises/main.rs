@@ -6,6 +6,7 @@ mod blocking;
 mod client_limits;
 mod configuration;
 mod connections;
+mod costs;
 mod effects;
 mod ending;
 mod eviction;

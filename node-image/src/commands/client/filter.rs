@@ -3,6 +3,8 @@
 //! A list of conditions that a client must all meet, as Valkey 9 has them: `TYPE normal NOT-DB 0`.
 //! Not known here: what is done with the clients.
 
+use std::collections::BTreeSet;
+
 use holdfast_store::number::parse_i64;
 
 use super::listing::flags;
@@ -23,7 +25,7 @@ enum Kind {
 /// What is asked about one client.
 #[derive(Debug)]
 enum Test {
-    Serial(Vec<u64>),
+    Serial(BTreeSet<u64>),
     Address(Vec<u8>),
     LocalAddress(Vec<u8>),
     Ip(Vec<u8>),
@@ -134,11 +136,11 @@ impl Filter {
                     };
                 }
                 b"id" => {
-                    let mut serials = vec![serial(value)?];
+                    let mut serials = BTreeSet::from([serial(value)?]);
                     while let [more, rest @ ..] = words
                         && parse_i64(more).is_some()
                     {
-                        serials.push(serial(more)?);
+                        serials.insert(serial(more)?);
                         words = rest;
                     }
                     filter.add(Test::Serial(serials), holds);

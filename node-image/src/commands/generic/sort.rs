@@ -3,8 +3,8 @@
 //! Elements that compare equal are put in the order of their bytes, so that the result does not
 //! depend on the way of sorting; only an ALPHA sort by other keys leaves them as they were.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Deref;
 
 use holdfast_store::Value;
 use holdfast_store::float;
@@ -143,30 +143,56 @@ fn weight(text: &[u8]) -> Result<f64, CommandError> {
     number.ok_or(CommandError::new("ERR One or more scores can't be converted into double"))
 }
 
+/// The part of the elements that LIMIT leaves, sorted.
 fn sorted(
     keys: &mut Keyspace<'_>,
     options: &Options<'_>,
-    elements: Vec<Vec<u8>>,
+    mut elements: Vec<Vec<u8>>,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
-    let mut weighed: Vec<(Option<Vec<u8>>, f64, Vec<u8>)> = Vec::with_capacity(elements.len());
-    for element in elements {
-        let by = match options.by {
-            Some(pattern) => look_up(keys, pattern, &element),
-            None => Some(element.clone()),
+    // What an ALPHA sort by other keys compares.
+    let mut names: Vec<Option<Vec<u8>>> = Vec::new();
+    let mut order: Vec<(f64, usize)> = Vec::with_capacity(elements.len());
+    for (index, element) in elements.iter().enumerate() {
+        let number = match (options.by, options.alpha) {
+            (None, false) => weight(element)?,
+            (Some(by), false) => weight(&look_up(keys, by, element).unwrap_or_default())?,
+            (by, true) => {
+                names.extend(by.map(|by| look_up(keys, by, element)));
+                0.0
+            }
         };
-        let number = if options.alpha { 0.0 } else { weight(by.as_deref().unwrap_or_default())? };
-        weighed.push((by, number, element));
+        order.push((number, index));
     }
-    weighed.sort_by(|left, right| {
-        let order = if options.alpha {
-            left.0.cmp(&right.0)
+    let compare = |left: &(f64, usize), right: &(f64, usize)| {
+        let order = if names.is_empty() {
+            let by_number = left.0.partial_cmp(&right.0).unwrap_or(Ordering::Equal);
+            by_number.then_with(|| elements.get(left.1).cmp(&elements.get(right.1)))
         } else {
-            let by_number = left.1.partial_cmp(&right.1).unwrap_or(Ordering::Equal);
-            by_number.then_with(|| left.2.cmp(&right.2))
+            names.get(left.1).cmp(&names.get(right.1))
         };
-        if options.descending { order.reverse() } else { order }
-    });
-    Ok(weighed.into_iter().map(|(_, _, element)| element).collect())
+        let order = if options.descending { order.reverse() } else { order };
+        order.then(left.1.cmp(&right.1))
+    };
+    let (start, count) = options.part(elements.len());
+    if start + count < order.len() {
+        order.select_nth_unstable_by(start + count, compare);
+        order.truncate(start + count);
+    }
+    order.sort_unstable_by(compare);
+    let taken = |(_, index): &(f64, usize)| elements.get_mut(*index).map(std::mem::take);
+    Ok(order.iter().skip(start).filter_map(taken).collect())
+}
+
+/// The elements in the order that they have; of an unsorted SORT only those that LIMIT leaves.
+fn copied<E: Deref<Target = [u8]>>(
+    all: impl Iterator<Item = E>,
+    len: usize,
+    options: &Options<'_>,
+) -> Vec<Vec<u8>> {
+    let (start, count) = if options.unsorted { options.part(len) } else { (0, len) };
+    let mut elements = Vec::with_capacity(count);
+    elements.extend(all.skip(start).take(count).map(|element| element.to_vec()));
+    elements
 }
 
 /// `SORT key [BY pattern] [LIMIT start count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE key]`
@@ -189,21 +215,23 @@ fn elements(
     let backwards = options.unsorted && options.descending;
     match keys.value(key) {
         None => Ok(Vec::new()),
-        Some(Value::List(list)) => {
-            let elements = list.iter().map(Cow::into_owned);
-            Ok(if backwards { elements.rev().collect() } else { elements.collect() })
-        }
+        Some(Value::List(list)) if backwards => Ok(copied(list.iter().rev(), list.len(), options)),
+        Some(Value::List(list)) => Ok(copied(list.iter(), list.len(), options)),
         Some(Value::Set(set)) => {
             if options.unsorted && (in_script || options.store.is_some()) {
                 // What is stored must be the same on every replica, and a set has no order. Scripts
                 // see the same for the same data, too.
                 (options.unsorted, options.alpha, options.by) = (false, true, None);
             }
-            Ok(set.iter().map(|member| member.to_vec()).collect())
+            Ok(copied(set.iter(), set.len(), options))
         }
         Some(Value::SortedSet(set)) => {
-            let members = set.iter().map(|(member, _)| member.to_vec());
-            Ok(if backwards { members.rev().collect() } else { members.collect() })
+            let members = set.iter().map(|(member, _)| member);
+            Ok(if backwards {
+                copied(members.rev(), set.len(), options)
+            } else {
+                copied(members, set.len(), options)
+            })
         }
         Some(_) => Err(CommandError::WRONG_TYPE),
     }
@@ -227,16 +255,13 @@ fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> Ended {
     let mut keys = ctx.keys();
     let elements = elements(&mut keys, args[1], &mut options, in_script)?;
     let elements = if options.unsorted { elements } else { sorted(&mut keys, &options, elements)? };
-    let (start, count) = options.part(elements.len());
-    let mut output: Vec<Option<Vec<u8>>> = Vec::new();
-    for element in elements.into_iter().skip(start).take(count) {
-        if options.get.is_empty() {
-            output.push(Some(element));
-        } else {
-            let looked_up = options.get.iter().map(|get| look_up(&mut keys, get, &element));
-            output.extend(looked_up);
-        }
-    }
+    let output: Vec<Option<Vec<u8>>> = if options.get.is_empty() {
+        elements.into_iter().map(Some).collect()
+    } else {
+        let pairs =
+            elements.iter().flat_map(|element| options.get.iter().map(move |get| (get, element)));
+        pairs.map(|(get, element)| look_up(&mut keys, get, element)).collect()
+    };
     match options.store {
         Some(target) => store(ctx, target, &output),
         None => {

@@ -3,6 +3,8 @@
 //! The sets are looked at in place; only the result is made anew. A key that is not there counts
 //! as an empty set, a key of another type refuses the whole command.
 
+use std::collections::HashSet;
+
 use holdfast_store::set::Set;
 use holdfast_store::{Limits, Value};
 
@@ -10,6 +12,14 @@ use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{count_from_one, integer_or, is_word};
 use crate::commands::{CommandError, Ctx};
 use crate::notify::EventClass;
+
+/// Whether a difference walks an input of `len` members once, instead of looking up each member of
+/// its first input there. With many small inputs those lookups would be quadratic.
+pub(in crate::commands) fn is_walked(len: usize, first_len: usize) -> bool {
+    // Remembering a member costs about as much as this many lookups.
+    const WALK_COST: usize = 4;
+    len < first_len / WALK_COST
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -59,9 +69,13 @@ fn combine(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> Set 
         }
         Operation::Difference => {
             let Some((Some(first), others)) = sets.split_first() else { return result };
-            let others: Vec<&Set> = others.iter().flatten().copied().collect();
+            let (small, large): (Vec<&Set>, Vec<&Set>) =
+                others.iter().flatten().copied().partition(|set| is_walked(set.len(), first.len()));
+            let walked = small.iter().flat_map(|set| set.iter());
+            let removed: HashSet<Vec<u8>> =
+                walked.filter(|member| first.contains(member)).map(|m| m.to_vec()).collect();
             for member in first.iter() {
-                if !others.iter().any(|other| other.contains(&member)) {
+                if !removed.contains(&*member) && !large.iter().any(|set| set.contains(&member)) {
                     result.insert(&member, limits);
                 }
             }

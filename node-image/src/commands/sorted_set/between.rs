@@ -3,7 +3,7 @@
 //! Union and intersection weigh the scores of each input and put them together; a difference
 //! keeps the scores of the first input. The inputs are looked at in place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use holdfast_store::float;
 use holdfast_store::set::Set;
@@ -14,6 +14,7 @@ use super::look::{open, write};
 use super::range::store;
 use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, integer_or, is_word};
+use crate::commands::set::between::is_walked;
 use crate::commands::{CommandError, Ctx};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -186,23 +187,39 @@ fn intersect(
     });
 }
 
+/// The members of the first input that no other has.
+fn difference(inputs: &[(Members<'_>, f64)], limits: &Limits) -> SortedSet {
+    let mut result = SortedSet::new();
+    let Some(((first, _), others)) = inputs.split_first() else { return result };
+    let others = others.iter().map(|(other, _)| other).filter(|other| other.len() > 0);
+    let (small, large): (Vec<&Members<'_>>, Vec<&Members<'_>>) =
+        others.partition(|other| is_walked(other.len(), first.len()));
+    let mut removed: HashSet<Vec<u8>> = HashSet::new();
+    for other in small {
+        other.each(|member, _| {
+            removed.extend(first.score(member).map(|_| member.to_vec()));
+            true
+        });
+    }
+    first.each(|member, score| {
+        if !removed.contains(member) && !large.iter().any(|other| other.score(member).is_some()) {
+            result.set(member, score, limits);
+        }
+        true
+    });
+    result
+}
+
 fn combine(
     operation: Operation,
     mut inputs: Vec<(Members<'_>, f64)>,
     aggregate: Aggregate,
     limits: &Limits,
 ) -> SortedSet {
-    let mut result = SortedSet::new();
     if operation == Operation::Difference {
-        let Some(((first, _), others)) = inputs.split_first() else { return result };
-        first.each(|member, score| {
-            if !others.iter().any(|(other, _)| other.score(member).is_some()) {
-                result.set(member, score, limits);
-            }
-            true
-        });
-        return result;
+        return difference(&inputs, limits);
     }
+    let mut result = SortedSet::new();
     // The smallest is walked first: it bounds an intersection, and the order in which scores are
     // added shows in their last digits.
     inputs.sort_by_key(|(members, _)| members.len());

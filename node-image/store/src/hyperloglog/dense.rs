@@ -44,18 +44,37 @@ pub(super) fn each(body: &[u8], mut visit: impl FnMut(u8)) {
     }
 }
 
+/// Eight registers at once: their bits move apart in halves, then quarters, then eighths.
+fn unpack_eight(six: [u8; 6]) -> [u8; 8] {
+    let halves = u64::from_le_bytes([six[0], six[1], six[2], 0, six[3], six[4], six[5], 0]);
+    let quarters = halves & 0x0000_0fff_0000_0fff | (halves & 0x00ff_f000_00ff_f000) << 4;
+    (quarters & 0x003f_003f_003f_003f | (quarters & 0x0fc0_0fc0_0fc0_0fc0) << 2).to_le_bytes()
+}
+
+/// The inverse of [`unpack_eight`].
+fn pack_eight(eight: [u8; 8]) -> [u8; 6] {
+    let all = u64::from_le_bytes(eight);
+    let quarters = all & 0x003f_003f_003f_003f | (all & 0x3f00_3f00_3f00_3f00) >> 2;
+    let halves = quarters & 0x0000_0fff_0000_0fff | (quarters & 0x0fff_0000_0fff_0000) >> 4;
+    let bytes = halves.to_le_bytes();
+    [bytes[0], bytes[1], bytes[2], bytes[4], bytes[5], bytes[6]]
+}
+
 /// Raises each of the registers to what stands here.
 pub(super) fn merge_into(registers: &mut Registers, body: &[u8]) {
-    for (four, group) in registers.as_chunks_mut::<4>().0.iter_mut().zip(body.as_chunks::<3>().0) {
-        for (register, value) in four.iter_mut().zip(unpack(*group)) {
-            *register = (*register).max(value);
-        }
+    // Two loops, so that the compiler vectorises the second.
+    let mut own = [0; REGISTERS];
+    for (eight, group) in own.as_chunks_mut::<8>().0.iter_mut().zip(body.as_chunks::<6>().0) {
+        *eight = unpack_eight(*group);
+    }
+    for (register, value) in registers.iter_mut().zip(&own) {
+        *register = (*register).max(*value);
     }
 }
 
 /// Appends all registers.
 pub(super) fn write(out: &mut Vec<u8>, registers: &Registers) {
-    for four in registers.as_chunks::<4>().0 {
-        out.extend_from_slice(&pack(*four));
+    for eight in registers.as_chunks::<8>().0 {
+        out.extend_from_slice(&pack_eight(*eight));
     }
 }

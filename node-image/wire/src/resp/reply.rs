@@ -367,6 +367,9 @@ impl ReplyBuf {
 
     /// A floating point number: 17 significant digits, as Redis 7.0 prints them.
     pub fn double(&mut self, value: f64) {
+        if let (Some(whole), Protocol::Resp2) = (whole_number(value), self.protocol) {
+            return self.bulk_integer(whole);
+        }
         let text = format_double(value);
         match self.protocol {
             Protocol::Resp2 => self.bulk(text.as_bytes()),
@@ -437,6 +440,12 @@ fn decimal(value: i64, buffer: &mut [u8; 20]) -> &[u8] {
     buffer.get(start..).unwrap_or_default()
 }
 
+/// The value as an integer, if `%.17g` prints it as one; not -0, whose sign would be lost.
+fn whole_number(value: f64) -> Option<i64> {
+    let whole = value as i64;
+    (value.abs() < 1e17 && (whole as f64).to_bits() == value.to_bits()).then_some(whole)
+}
+
 /// A double with up to 17 significant digits and no trailing zeros: C's `%.17g`.
 pub fn format_double(value: f64) -> String {
     if value.is_nan() {
@@ -444,6 +453,14 @@ pub fn format_double(value: f64) -> String {
     }
     if value.is_infinite() {
         return if value > 0.0 { "inf".to_owned() } else { "-inf".to_owned() };
+    }
+    if let Some(whole) = whole_number(value) {
+        return whole.to_string();
+    }
+    // Halves, quarters and so on with at most 15 digits: the shortest form is exact, and much
+    // faster to find than 17 digits that end in zeros.
+    if value.abs() < 1e7 && whole_number(value * 256.0).is_some() {
+        return value.to_string();
     }
     let scientific = format!("{value:.16e}");
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
@@ -605,6 +622,9 @@ mod tests {
             (3.0, "3"),
             (3.1, "3.1000000000000001"),
             (-0.5, "-0.5"),
+            (-0.0, "-0"),
+            (9_999_999.0 + 1.0 / 256.0, "9999999.00390625"),
+            (9_999_999.0 + 1.0 / 1024.0, "9999999.0009765625"),
             (1e17, "1e+17"),
             (1e16, "10000000000000000"),
             (1e-5, "1.0000000000000001e-05"),
