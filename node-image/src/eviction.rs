@@ -27,6 +27,10 @@ const STEPS: usize = 16;
 /// Pieces of removed values that are freed in a step.
 const PIECES: usize = 64;
 
+/// Near the memory limit a write must free this many times its size: the effective `maxmemory`
+/// falls to zero while the resident set grows by a twelfth of it (`memory/resident.rs`).
+const OWED_TIMES_NEAR_LIMIT: usize = 16;
+
 /// How making room ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Room {
@@ -83,8 +87,8 @@ fn make_room(core: &mut Core) {
     if added > 0 {
         resident::note_written(core, added);
     }
-    let limit = core.memory.limit.saturating_sub(core.memory.resident.reduction());
-    let surplus = counted.saturating_sub(limit);
+    let reduction = core.memory.resident.reduction();
+    let surplus = counted.saturating_sub(core.memory.limit.saturating_sub(reduction));
     let is_over = surplus > 0 && core.memory.limit > 0;
     note_excess(core, is_over);
     let room = if !is_over || !may_remove(core) {
@@ -94,7 +98,8 @@ fn make_room(core: &mut Core) {
         Room::HeldUp
     } else {
         let began = Instant::now();
-        let room = remove_some(core, surplus, added, began);
+        let owed = if reduction > 0 { added * OWED_TIMES_NEAR_LIMIT } else { added };
+        let room = remove_some(core, surplus, owed, began);
         core.memory.counted_before = Some(core.counted_bytes());
         core.latency.note(Event::EvictionCycle, core.now_ms, began.elapsed());
         room
@@ -132,8 +137,8 @@ fn held_bytes(core: &Core) -> usize {
 }
 
 /// The goal is set once: what the DELs themselves cost, in messages to those who track keys, must
-/// not make more keys go.
-fn remove_some(core: &mut Core, surplus: usize, added: usize, began: Instant) -> Room {
+/// not make more keys go. The time limit applies once `owed` bytes are freed.
+fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> Room {
     let held = held_bytes(core);
     for step in 1_usize.. {
         if core.store.has_buried() {
@@ -152,7 +157,7 @@ fn remove_some(core: &mut Core, surplus: usize, added: usize, began: Instant) ->
         if freed >= surplus {
             return Room::Enough;
         }
-        let is_time = freed >= added && step.is_multiple_of(STEPS);
+        let is_time = freed >= owed && step.is_multiple_of(STEPS);
         if is_time && core.memory.patience.is_some_and(|patience| began.elapsed() > patience) {
             return Room::Making;
         }
