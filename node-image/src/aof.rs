@@ -296,7 +296,8 @@ pub fn close_log(core: &mut Core) {
 
 /// True while the disk has left so many bytes waiting that no more may join them.
 pub fn is_backlogged(core: &Core) -> bool {
-    core.shared.stats.aof_waiting_bytes.get() > WAITING_BYTES_MAX
+    let bytes_max = core.memory.allowance(WAITING_BYTES_MAX as usize);
+    core.shared.stats.aof_waiting_bytes.get() > bytes_max as i64
 }
 
 /// True while clients that would write must wait for the file.
