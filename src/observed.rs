@@ -7,6 +7,8 @@
 //!
 //! Not known here: the wish, and what any fact means.
 
+mod irregular;
+
 use std::collections::BTreeMap;
 
 use holdfast_wire::id::NodeId;
@@ -15,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{Carried, LastServed, SecretKey};
 use crate::resources::Kind;
+pub use irregular::IrregularSlots;
+pub(crate) use irregular::misattributed;
 
 /// One pass over the world.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,6 +44,8 @@ pub struct Observed {
     /// that was known of them, for as long as a node still speaks of them. Their view is `Silent`
     /// since they went. Empty after a restart of the operator.
     pub departed: Vec<PodFact>,
+    /// Slots that are open, disputed or have misplaced keys, and since when.
+    pub irregular_slots: IrregularSlots,
     /// Volume claims of this cluster's pods, ordered by name.
     pub volumes: Vec<VolumeFact>,
     /// Everything else that a cluster consists of (services, budgets, ...), ordered.

@@ -16,6 +16,7 @@ mod fence;
 mod join;
 pub(crate) mod memory;
 mod objects;
+mod open_slots;
 mod presence;
 mod replicas;
 mod rollout;
@@ -28,7 +29,7 @@ mod volumes;
 mod waiting;
 mod wished_primary;
 
-pub use step::{Address, FailoverMode, Proof, Step};
+pub use step::{Address, FailoverMode, Proof, SlotRepair, Step};
 pub use waiting::{Waiting, WaitingFor};
 
 #[cfg(feature = "client")]
@@ -56,6 +57,12 @@ impl Plan {
     pub(crate) fn moves_slots(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::MigrateSlots { .. }))
             || self.waiting_on.iter().any(|waiting| waiting.reason == WaitingFor::Migration)
+    }
+
+    /// The first slots that a reshard by hand has left irregular.
+    pub(crate) fn slot_repair(&self) -> Option<&Waiting> {
+        let reasons = [WaitingFor::SlotRepair, WaitingFor::SlotRepairBlocked];
+        self.waiting_on.iter().find(|waiting| reasons.contains(&waiting.reason))
     }
 
     fn wait(&mut self, reason: WaitingFor, about: &str, message: String) {
@@ -89,6 +96,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     join::join(&context, &mut plan);
     join::forget_ghosts(&context, &mut plan);
     replicas::replicas(&context, &mut plan);
+    open_slots::repair(&context, &mut plan);
     slots::slots(&context, &mut plan);
     scale::scale_in(&context, &mut plan);
     if !memory.stops_rollout {

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use crate::api::{Carried, FINALIZER, RedisCluster, RedisClusterStatus};
-use crate::plan::{Address, FailoverMode, Step};
+use crate::plan::{Address, FailoverMode, SlotRepair, Step};
 use crate::report::EventNote;
 use crate::resources::{EXTERNAL_PORT, Kind, Object, SecretPurpose};
 
@@ -260,6 +261,7 @@ fn orders(step: &Step) -> Vec<Effect> {
             words.extend(bounds(slots));
             vec![order_of(source, head, words, target)]
         }
+        Step::RepairSlots { on, slots, action } => repair(on, slots, *action),
         Step::CancelMigrations { source } => {
             let words = ["CLUSTER", "CANCELSLOTMIGRATIONS"];
             vec![order_or(source, &words, &["ERR No migrations ongoing"])]
@@ -277,6 +279,32 @@ fn orders(step: &Step) -> Vec<Effect> {
         | Step::DeleteStatefulSet { .. }
         | Step::GrowVolume { .. }
         | Step::DeleteVolume { .. } => Vec::new(),
+    }
+}
+
+/// Claiming and announcing use only commands that every version of the node has.
+fn repair(at: &Address, slots: &SlotSet, action: SlotRepair) -> Vec<Effect> {
+    let ranged = |head: &[&str]| {
+        let words = head.iter().map(|word| (*word).to_owned()).chain(bounds(slots)).collect();
+        Effect::Order(Order { at: at.clone(), words, already: &[] })
+    };
+    let set = |change, id: NodeId| ranged(&["HOLDFAST", "SETSLOTS", change, &id.to_string()]);
+    let bump = order(at, &["CLUSTER", "BUMPEPOCH"]);
+    match action {
+        // The epoch comes last: it makes other nodes forget slots that this one no longer claims.
+        SlotRepair::Claim { is_assigned } => {
+            let unassign = is_assigned.then(|| ranged(&["CLUSTER", "DELSLOTSRANGE"]));
+            unassign.into_iter().chain([ranged(&["CLUSTER", "ADDSLOTSRANGE"]), bump]).collect()
+        }
+        SlotRepair::Announce => vec![bump],
+        SlotRepair::Import { from, knows_owner } => {
+            let correct = (!knows_owner).then(|| set("NODE", from));
+            correct.into_iter().chain([set("IMPORTING", from)]).collect()
+        }
+        SlotRepair::Migrate { to } => vec![set("MIGRATING", to)],
+        SlotRepair::MoveKeys { to } => vec![ranged(&["HOLDFAST", "MOVEKEYS", &to.to_string()])],
+        SlotRepair::Take => vec![set("NODE", at.node_id)],
+        SlotRepair::Close => vec![ranged(&["HOLDFAST", "SETSLOTS", "STABLE"])],
     }
 }
 

@@ -23,7 +23,7 @@ use super::add_ons::AddOns;
 use super::obstacles::Obstacles;
 use super::references::SecretFacts;
 use crate::api::LastServed;
-use crate::observed::{Incarnation, NodeView, ObjectFact, Observed, PodFact};
+use crate::observed::{Incarnation, IrregularSlots, NodeView, ObjectFact, Observed, PodFact};
 use crate::resources::SecretPurpose;
 
 /// How long a boot id and a container id must be seen together before they are bound.
@@ -77,6 +77,7 @@ pub struct Memory {
     served: BTreeMap<u16, Vec<LastServed>>,
     /// The zone of each machine; empty for one without.
     pub(super) zones: BTreeMap<String, String>,
+    irregular_slots: IrregularSlots,
     late: LateAnswers,
     settling: bool,
 }
@@ -197,6 +198,8 @@ impl Memory {
         }
         self.forget_settled(observed);
         observed.departed = self.departed(observed);
+        self.irregular_slots.update(observed);
+        observed.irregular_slots = self.irregular_slots.clone();
         observed.served = self.served.values().flatten().cloned().collect();
     }
 

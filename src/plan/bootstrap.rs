@@ -25,7 +25,9 @@ pub(super) fn even_run(shard: u16, shards: u16) -> (u16, u16) {
 
 pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
     let topology = &context.topology;
-    if topology.unowned.is_empty() {
+    // A slot that was unassigned by hand, or whose keys some node holds, is not lost.
+    let unowned = topology.unowned.difference(&context.observed.irregular_slots.all());
+    if unowned.is_empty() {
         return;
     }
     let shards = context.cluster.shards;
@@ -35,10 +37,7 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(
             WaitingFor::PodRunning,
             &context.cluster.name,
-            format!(
-                "{} slots have no owner, and not every node has answered yet",
-                topology.unowned.len()
-            ),
+            format!("{} slots have no owner, and not every node has answered yet", unowned.len()),
         );
         return;
     }
@@ -54,14 +53,14 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
     if !is_birth && context.cluster.data_loss_policy == DataLossPolicy::Block {
         plan.wait(WaitingFor::LostSlots, &context.cluster.name, format!(
             "{} slots have no owner; spec.dataLossPolicy ReassignEmpty would hand them out empty",
-            topology.unowned.len()
+            unowned.len()
         ));
         return;
     }
     let leaders = choose_leaders(context);
     for (shard, leader) in &leaders {
         let run = SlotSet::from_ranges(&[even_run(*shard, shards)]);
-        let slots = topology.unowned.intersection(&run);
+        let slots = unowned.intersection(&run);
         if leader.state.config_epoch == 0 && leader.peers.is_empty() {
             let epoch = u64::from(*shard) + 1;
             plan.steps.push(Step::SetConfigEpoch { on: leader.address(), epoch });

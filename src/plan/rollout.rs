@@ -58,7 +58,9 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
         plan.steps.extend(astray.into_iter().map(|pod| delete(pod, why)));
         return;
     }
-    if plan.moves_slots() {
+    // A repair that is blocked may need the very update: a newer image, or more memory.
+    let repairs = plan.waiting_on.iter().any(|waiting| waiting.reason == WaitingFor::SlotRepair);
+    if plan.moves_slots() || repairs {
         let message = "pods are replaced when no slots move".to_owned();
         plan.wait(WaitingFor::Update, &context.cluster.name, message);
         return;

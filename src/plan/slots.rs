@@ -13,6 +13,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
 use super::bootstrap::tail;
+use super::open_slots::is_resharded_by_hand;
 use super::step::Step;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
@@ -36,7 +37,8 @@ struct Holder<'t, 'a> {
 
 pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
     let running = report_running(context, plan);
-    if !context.observed.carried.formed || !context.topology.unowned.is_empty() {
+    let is_regular = context.topology.unowned.is_empty() && plan.slot_repair().is_none();
+    if !context.observed.carried.formed || !is_regular {
         return;
     }
     let mut holders = holders(context);
@@ -281,6 +283,10 @@ fn what_keeps_from_moving(
             WaitingFor::Deletion,
             "slots move when no side is on its way out".to_owned(),
         ));
+    }
+    if is_resharded_by_hand(from) || is_resharded_by_hand(to) {
+        let message = "slots move when the manual reshard has ended";
+        return Some((WaitingFor::Migration, message.to_owned()));
     }
     if context.is_fenced(to.pod) {
         return Some((WaitingFor::Fenced, "slots move to it when it is not fenced".to_owned()));

@@ -70,6 +70,65 @@ pub enum Proof {
     },
 }
 
+/// One stage in the repair of slots that were changed by hand, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SlotRepair {
+    /// The node takes slots that no node claims, with a new config epoch.
+    Claim {
+        /// In its own view they belong to another node, which must be undone first.
+        is_assigned: bool,
+    },
+    /// The owner takes a new config epoch, so that its claim corrects every view.
+    Announce,
+    /// The node marks the slots IMPORTING.
+    Import {
+        /// Their owner.
+        from: NodeId,
+        /// The node knows that already.
+        knows_owner: bool,
+    },
+    /// The owner marks the slots MIGRATING.
+    Migrate {
+        /// The node that imports them.
+        to: NodeId,
+    },
+    /// The owner moves its remaining keys.
+    MoveKeys {
+        /// The node that imports them.
+        to: NodeId,
+    },
+    /// The importing node has all keys and becomes the owner.
+    Take,
+    /// The node clears its marks.
+    Close,
+}
+
+impl SlotRepair {
+    /// It ends a repair, unless the slots are irregular in another way too.
+    pub(crate) fn is_final(self) -> bool {
+        self.takes_epoch() || self == Self::Close
+    }
+
+    /// The node takes a new config epoch.
+    pub(super) fn takes_epoch(self) -> bool {
+        matches!(self, Self::Claim { .. } | Self::Announce | Self::Take)
+    }
+}
+
+impl fmt::Display for SlotRepair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Claim { .. } => f.write_str("claim"),
+            Self::Announce => f.write_str("announce with a new epoch"),
+            Self::Import { from, .. } => write!(f, "import from {from}"),
+            Self::Migrate { to } => write!(f, "mark as migrating to {to}"),
+            Self::MoveKeys { to } => write!(f, "move to {to} the keys of"),
+            Self::Take => f.write_str("take over"),
+            Self::Close => f.write_str("clear the marks of"),
+        }
+    }
+}
+
 /// One effect.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
@@ -258,6 +317,15 @@ pub enum Step {
         /// The slots.
         slots: SlotSet,
     },
+    /// A stage in the repair of slots that were changed by hand.
+    RepairSlots {
+        /// Who is told.
+        on: Address,
+        /// The slots.
+        slots: SlotSet,
+        /// What it does.
+        action: SlotRepair,
+    },
     /// `CLUSTER CANCELSLOTMIGRATIONS`, on the source.
     CancelMigrations {
         /// Who is told.
@@ -355,6 +423,9 @@ impl Step {
             },
             Self::MigrateSlots { source, target, slots } => {
                 write!(f, "tell {source} to migrate to {target} slots {}", slots_text(slots))
+            }
+            Self::RepairSlots { on, slots, action } => {
+                write!(f, "tell {on} to {action} slots {}", slots_text(slots))
             }
             Self::CancelMigrations { source } => write!(f, "tell {source} to cancel migrations"),
             _ => Ok(()),

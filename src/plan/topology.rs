@@ -198,7 +198,12 @@ impl Member<'_> {
 
     /// Holds nothing that would be lost with it, and belongs to nobody's copies.
     pub(crate) fn is_empty(&self) -> bool {
-        self.state.slots.is_empty() && self.state.keys == 0 && !self.is_migrating()
+        // Keys may be about to arrive in a slot that it imports.
+        let has_open_slots = self.state.open_slots.as_ref().is_some_and(|open| !open.is_empty());
+        self.state.slots.is_empty()
+            && self.state.keys == 0
+            && !self.is_migrating()
+            && !has_open_slots
     }
 }
 

@@ -15,6 +15,10 @@ pub enum WaitingFor {
     UnreachableNode,
     /// A node that loads its data.
     Loading,
+    /// Slots that a reshard by hand has left open, unclaimed or with misplaced keys.
+    SlotRepair,
+    /// The same, where the repair cannot proceed as things stand.
+    SlotRepairBlocked,
     /// Nodes that do not know each other yet.
     Join,
     /// A pod that answers but that Kubernetes does not hold for ready yet.

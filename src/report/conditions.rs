@@ -129,7 +129,10 @@ impl<'f, 'a> Facts<'f, 'a> {
             None => yes("AllViewsAgree", "every node's own view is as wished"),
             Some(difference) => match self.waiting(NEEDS_A_PERSON) {
                 Some(waiting) => (false, "Blocked", waiting.to_string()),
-                None => (false, "NotConverged", difference.clone()),
+                None => match self.plan.slot_repair() {
+                    Some(waiting) => (false, "SlotsNeedRepair", waiting.to_string()),
+                    None => (false, "NotConverged", difference.clone()),
+                },
             },
         }
     }

@@ -104,6 +104,14 @@ fn of_step(step: &Step) -> Option<EventNote> {
         Step::MigrateSlots { source, target, .. } => {
             note(false, "SlotsMoving", format!("slots move from {} to {target}", source.pod))
         }
+        Step::RepairSlots { on, slots, action } if action.is_final() => {
+            let (pod, slots) = (&on.pod, slots.len());
+            note(
+                true,
+                "SlotsRepaired",
+                format!("repaired {slots} slots on {pod} after a manual change"),
+            )
+        }
         Step::CancelMigrations { source } => {
             note(false, "MigrationCancelled", format!("{} stops giving slots", source.pod))
         }

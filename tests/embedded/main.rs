@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
+mod by_hand;
 mod failing_api;
 mod foreign_objects;
 mod made_anew;

@@ -8,6 +8,7 @@ mod hazards;
 #[cfg(feature = "local")]
 mod mutation;
 mod properties;
+mod reshards;
 mod script;
 mod status;
 mod world;

@@ -43,6 +43,8 @@ fn perform(world: &mut World, command: &str) -> String {
         "ticks" => (0..rest.parse().unwrap()).for_each(|_| world.tick()),
         "converge" => return converge(world),
         "write" => world.write(),
+        "by-hand" => world.by_hand(rest).unwrap(),
+        "old-nodes" => world.has_old_nodes = true,
         "kill" => world.kill(rest, true),
         "restart" => world.kill(rest, false),
         "mend" => world.pods.get_mut(rest).unwrap().broken = false,

@@ -8,6 +8,7 @@
 mod effects;
 mod look;
 mod nodes;
+mod reshard;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -70,6 +71,7 @@ pub(crate) struct Memory {
     pub(crate) silent_since_ms: BTreeMap<String, i64>,
     pub(crate) answering_since_ms: BTreeMap<String, (String, i64)>,
     pub(crate) departed: BTreeMap<String, PodFact>,
+    pub(crate) irregular_slots: holdfast::observed::IrregularSlots,
 }
 
 /// The world.
@@ -101,6 +103,8 @@ pub(crate) struct World {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) machines_gone: BTreeSet<String>,
     pub(crate) memory: Memory,
+    /// The nodes are of version 0.1.0, which does not report open slots.
+    pub(crate) has_old_nodes: bool,
     /// The nodes elect by themselves where they have a majority.
     pub(crate) elections: bool,
     pub(crate) machines: u16,
@@ -143,6 +147,7 @@ impl World {
             nodes: BTreeMap::new(),
             machines_gone: BTreeSet::new(),
             memory: Memory::default(),
+            has_old_nodes: false,
             elections: true,
             machines: 3,
             keeps_apart: false,

@@ -226,6 +226,23 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         })],
     },
     Scenario {
+        name: "a reshard by hand is abandoned in every way",
+        before: three_shards,
+        then: &[(0, |world| {
+            let commands = [
+                "cache-1-0 importing 1 cache-0-0",
+                "cache-0-0 migrating 1 cache-1-0",
+                "cache-2-0 importing 2 cache-0-0",
+                "cache-0-0 migrate 2 cache-2-0",
+                "cache-2-0 stable 2",
+                "cache-1-0 delslots 6000",
+                "cache-0-0 node 6001 cache-2-0",
+                "cache-2-0 migrating 16000 cache-0-0",
+            ];
+            commands.into_iter().for_each(|command| world.by_hand(command).unwrap());
+        })],
+    },
+    Scenario {
         name: "no budgets any more",
         before: two_shards,
         then: &[(0, |world| wish(world, "podDisruptionBudget", json!({"enabled": false})))],

@@ -113,6 +113,7 @@ impl World {
                 self.nodes.get_mut(&id).unwrap().external.clone_from(address);
                 Ok(())
             }
+            Step::RepairSlots { on, slots, action } => self.repair(self.at(on)?, slots, *action),
             Step::CancelMigrations { source } => {
                 let id = self.at(source)?;
                 self.nodes.get_mut(&id).unwrap().jobs.clear();

@@ -45,7 +45,8 @@ impl World {
         let departed = self.memory.departed.values().filter(|pod| {
             pod.incarnation.as_ref().is_some_and(|incarnation| spoken_of(&incarnation.node_id))
         });
-        Observed {
+        let mut observed = Observed {
+            irregular_slots: IrregularSlots::default(),
             at_ms: self.now_ms,
             created_at_ms: self.object as i64,
             carried: self.carried.clone(),
@@ -63,7 +64,10 @@ impl World {
                 .then(|| CertificateFact::Unusable { why: "none".into() }),
             machines: self.machine_facts(),
             ..Observed::default()
-        }
+        };
+        self.memory.irregular_slots.update(&observed);
+        observed.irregular_slots = self.memory.irregular_slots.clone();
+        observed
     }
 
     /// Working out runs of slots is what takes longest, so it is done once a node.
@@ -202,6 +206,7 @@ impl World {
                     ..MigrationState::default()
                 })
                 .collect(),
+            open_slots: self.open_slots_of(id),
             address: node.ip.clone(),
             port: 6379,
             bus_port: 16379,
@@ -240,7 +245,7 @@ impl World {
             pfail: !peer.alive && peer.dead_ticks > 4,
             fail: node.failed.contains(&peer_id),
             lame: peer.lame,
-            slots: self.ranges[&peer_id].clone(),
+            slots: self.attributed(id, peer_id).unwrap_or_else(|| self.ranges[&peer_id].clone()),
         }
     }
 

@@ -52,9 +52,12 @@ pub(crate) struct Node {
     pub(crate) slots: SlotSet,
     /// Slots whose key it holds.
     pub(crate) keyed: SlotSet,
+    /// Slots that its migrations have moved away.
+    pub(crate) handed_over: SlotSet,
     pub(crate) config_epoch: u64,
     pub(crate) offset: u64,
     pub(crate) jobs: Vec<Job>,
+    pub(crate) marks: super::reshard::Marks,
     /// Ids that it holds for failed.
     pub(crate) failed: BTreeSet<NodeId>,
     pub(crate) dead_ticks: u32,
@@ -91,6 +94,7 @@ impl World {
         node.external.clear();
         node.link_up = false;
         node.jobs.clear();
+        node.marks.manual_at_ms = None;
         node.failed.clear();
         node.offset = 0;
         node.has_copy = keeps_keys && had_keys;
@@ -131,6 +135,7 @@ impl World {
             self.elect();
         }
         self.settle_claims();
+        self.spread_claims();
         self.replicate();
         self.move_slots();
     }
@@ -213,11 +218,12 @@ impl World {
         // It takes what it knows of.
         let has_met = self.nodes[&winner].met.contains(&primary);
         let slots = if has_met { self.nodes[&primary].slots.clone() } else { SlotSet::new() };
+        let copied = self.nodes[&primary].handed_over.clone();
         let node = self.nodes.get_mut(&winner).unwrap();
         node.primary = None;
         node.link_up = false;
-        // Keys of slots that it does not own are dropped, as the node does.
-        node.keyed = node.keyed.intersection(&slots);
+        // What a slot migration has copied is dropped. Other keys of foreign slots stay.
+        node.keyed = node.keyed.difference(&copied.difference(&slots));
         node.slots = slots;
         node.config_epoch = epoch;
     }
@@ -259,7 +265,7 @@ impl World {
         }
     }
 
-    fn replicate(&mut self) {
+    pub(super) fn replicate(&mut self) {
         for id in self.alive_ids() {
             let Some(primary) = self.nodes[&id].primary else { continue };
             let is_up = self.nodes.contains_key(&primary)
@@ -305,6 +311,7 @@ impl World {
         let keyed = giver.keyed.intersection(&slots);
         giver.slots = giver.slots.difference(&slots);
         giver.keyed = giver.keyed.difference(&slots);
+        giver.handed_over = giver.handed_over.union(&slots);
         let taker = self.nodes.get_mut(&job.target).unwrap();
         taker.slots = taker.slots.union(&slots);
         taker.keyed = taker.keyed.union(&keyed);

@@ -1,0 +1,123 @@
+//! Whatever a person does to a slot, and whatever happens meanwhile, it ends up with its key.
+
+use holdfast::observed::IrregularSlots;
+use holdfast_wire::slot::SLOTS;
+use serde_json::json;
+
+use crate::dice::Dice;
+use crate::is_all_asked_for;
+use crate::script::{plan_of, say};
+use crate::world::World;
+
+/// A reshard of slot 16000 as redis-cli does it. The slot's shard is the one that a scale-in takes.
+const RESHARD: [&str; 7] = [
+    "cache-1-0 importing 16000 cache-2-0",
+    "cache-2-0 migrating 16000 cache-1-0",
+    "cache-2-0 copy 16000 cache-1-0",
+    "cache-2-0 migrate 16000 cache-1-0",
+    "cache-1-0 node 16000 cache-1-0",
+    "cache-2-0 node 16000 cache-1-0",
+    "cache-0-0 node 16000 cache-1-0",
+];
+
+/// What else a person may type, also for a slot that moves into that shard.
+const OTHERS: [&str; 12] = [
+    "cache-1-0 stable 16000",
+    "cache-2-0 stable 16000",
+    "cache-2-0 delslots 16000",
+    "cache-0-0 delslots 16000",
+    "cache-0-0 addslots 16000",
+    "cache-0-0 bumpepoch 16000",
+    "cache-0-0 node 16000 cache-0-0",
+    "cache-0-0 importing 16000 cache-2-0",
+    "cache-2-0 copy 16000 cache-0-0",
+    "cache-2-0 importing 7 cache-0-0",
+    "cache-0-0 migrate 7 cache-2-0",
+    "cache-2-0 stable 7",
+];
+
+const DISTURBANCES: [fn(&mut World); 6] = [
+    |_| (),
+    |world| world.kill("cache-1-0", false),
+    |world| world.kill("cache-2-0", false),
+    |world| world.pods.get_mut("cache-1-0").unwrap().deleting = true,
+    |world| world.spec["shards"] = json!(2),
+    World::restart_operator,
+];
+
+/// One pass of the operator; true when it is at rest.
+fn pass(world: &mut World) -> bool {
+    let plan = plan_of(world);
+    for step in &plan.steps {
+        let _ = world.carry_out(step);
+    }
+    world.tick();
+    plan.steps.is_empty() && plan.waiting_on.is_empty()
+}
+
+fn filled() -> World {
+    let mut world = World::new(json!({
+        "shards": 3, "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+        // The policy under which a wrong verdict would cost keys.
+        "dataLossPolicy": "ReassignEmpty",
+    }));
+    while !pass(&mut world) {}
+    world.write();
+    world
+}
+
+fn assert_repaired(mut world: World, story: &str) {
+    let mut quiet = 0;
+    for _ in 0..300 {
+        quiet = if pass(&mut world) { quiet + 1 } else { 0 };
+        // Differing views are left alone for five seconds.
+        if quiet > 12 {
+            assert_eq!(world.violations, [""; 0], "{story}");
+            assert_eq!(world.slots_with_their_key().len(), SLOTS, "{story}");
+            assert_eq!(world.observe().irregular_slots, IrregularSlots::default(), "{story}");
+            return;
+        }
+    }
+    panic!("{story} is not repaired:\n{}", say(&plan_of(&mut world)));
+}
+
+#[test]
+fn a_reshard_may_stop_after_any_command() {
+    let mut world = filled();
+    for command in RESHARD {
+        world.by_hand(command).unwrap();
+        assert_repaired(world.clone(), command);
+    }
+}
+
+#[test]
+fn any_commands_in_any_order_are_repaired_whatever_happens_meanwhile() {
+    let start = filled();
+    for seed in 1..=if is_all_asked_for() { 1000 } else { 20 } {
+        let (mut world, mut dice, mut story) = (start.clone(), Dice(seed), Vec::new());
+        let mut commands = RESHARD[..dice.roll(5)].to_vec();
+        let all = [&RESHARD[..], &OTHERS[..]].concat();
+        commands.extend((0..=dice.roll(6)).map(|_| *dice.one_of(&all)));
+        let (disturbance, at) = (dice.roll(DISTURBANCES.len()), dice.roll(commands.len() + 1));
+        for (number, command) in commands.iter().enumerate() {
+            if number == at {
+                DISTURBANCES[disturbance](&mut world);
+            }
+            if world.by_hand(command).is_ok() {
+                story.push(command);
+            }
+            if dice.roll(2) == 0 {
+                pass(&mut world);
+            }
+        }
+        if at == commands.len() {
+            // In the middle of the repair.
+            (0..38 + dice.roll(8)).for_each(|_| _ = pass(&mut world));
+            DISTURBANCES[disturbance](&mut world);
+        }
+        assert_repaired(
+            world,
+            &format!("seed {seed}: {story:?}, disturbance {disturbance} at {at}"),
+        );
+    }
+}
