@@ -6,6 +6,8 @@
 //!
 //! Not known here: queues of waiting clients and time.
 
+use std::collections::HashSet;
+
 use holdfast_store::list::End;
 
 use super::keyspace::Ended;
@@ -13,9 +15,10 @@ use super::list::ends::{PopMany, end, move_element, notify_taken, pop_name, take
 use super::parse::deadline_ms;
 use super::{Block, CommandError, Ctx, Outcome, TimeoutReply};
 
-/// Waits for the keys.
-fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> Ended {
-    let keys = keys.iter().map(|key| key.to_vec()).collect();
+/// Blocks on the keys; on each once, however often it is named.
+pub(super) fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> Ended {
+    let mut seen = HashSet::new();
+    let keys = keys.iter().filter(|key| seen.insert(**key)).map(|key| key.to_vec()).collect();
     Ok(Outcome::Block(Block { keys, deadline_ms, timeout_reply: TimeoutReply::NullArray }))
 }
 

@@ -197,19 +197,20 @@ fn join(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> Ended {
 }
 
 fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> Ended {
-    let names: Vec<Vec<u8>> = match args.get(1..) {
-        Some(names) if !names.is_empty() => names.iter().map(|name| name.to_vec()).collect(),
-        _ => match ctx.core.clients.get(ctx.client) {
-            Some(client) => client.subscriptions.of(kind).iter().cloned().collect(),
-            None => Vec::new(),
-        },
-    };
-    for name in &names {
+    let first =
+        |ctx: &Ctx<'_>| ctx.core.clients.get(ctx.client)?.subscriptions.of(kind).first().cloned();
+    let end = |ctx: &mut Ctx<'_>, name: &[u8]| {
         ctx.core.unsubscribe(ctx.client, kind, name);
         tell(ctx, kind.left(), kind, Some(name));
-    }
-    if names.is_empty() {
+    };
+    if args.len() > 1 {
+        args.iter().skip(1).for_each(|name| end(ctx, name));
+    } else if first(ctx).is_none() {
         tell(ctx, kind.left(), kind, None);
+    } else {
+        while let Some(name) = first(ctx) {
+            end(ctx, &name);
+        }
     }
     DONE
 }

@@ -5,14 +5,10 @@
 //! reaches replicas as the sister's command.
 
 use super::pop::{End, PopMany, take};
+use crate::commands::blocking_list::wait;
 use crate::commands::keyspace::Ended;
 use crate::commands::parse::deadline_ms;
-use crate::commands::{Block, CommandError, Ctx, Outcome, TimeoutReply};
-
-fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> Ended {
-    let keys = keys.iter().map(|key| key.to_vec()).collect();
-    Ok(Outcome::Block(Block { keys, deadline_ms, timeout_reply: TimeoutReply::NullArray }))
-}
+use crate::commands::{CommandError, Ctx, Outcome};
 
 fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> Ended {
     let (timeout, keys) = match args {
