@@ -4,6 +4,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use holdfast_wire::resp::request;
 
@@ -11,6 +12,9 @@ use crate::Failure;
 
 /// Requests that a preparation sends before it reads the replies.
 const BATCH: usize = 256;
+
+/// How long [`Client::exchange`] waits for more bytes.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Bytes of a whole reply at the start of a buffer; `None` when some of it is still to come.
 pub fn reply_bytes(buffer: &[u8]) -> Option<usize> {
@@ -50,13 +54,14 @@ pub struct Client {
     unread: Vec<u8>,
     unsent: Vec<u8>,
     waiting: usize,
+    exchanges: u64,
 }
 
 impl Client {
     /// Takes a socket.
     pub fn new(socket: TcpStream) -> io::Result<Self> {
         socket.set_nodelay(true)?;
-        Ok(Client { socket, unread: Vec::new(), unsent: Vec::new(), waiting: 0 })
+        Ok(Client { socket, unread: Vec::new(), unsent: Vec::new(), waiting: 0, exchanges: 0 })
     }
 
     /// Says one command: its reply.
@@ -98,6 +103,41 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// Makes it close with a reset, so that thousands of connections leave no port in TIME_WAIT.
+    pub fn without_linger(self) -> io::Result<Self> {
+        socket2::SockRef::from(&self.socket).set_linger(Some(Duration::ZERO))?;
+        Ok(self)
+    }
+
+    /// Sends bytes and reads nothing.
+    pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.socket.write_all(bytes)
+    }
+
+    /// Sends requests of any size and discards their replies, up to that of a closing PING.
+    pub fn exchange(&mut self, requests: &[u8]) -> io::Result<()> {
+        self.exchanges += 1;
+        let marker = format!("end-of-exchange-{}", self.exchanges);
+        let (ping, end) = (request::encode(&["PING", &marker]), format!("{marker}\r\n"));
+        let (mut reader, mut writer) = (&self.socket, &self.socket);
+        reader.set_read_timeout(Some(EXCHANGE_TIMEOUT))?;
+        writer.set_write_timeout(Some(EXCHANGE_TIMEOUT))?;
+        std::thread::scope(|scope| {
+            // If writing fails, so does reading.
+            scope.spawn(move || writer.write_all(requests).and_then(|()| writer.write_all(&ping)));
+            let (mut chunk, mut tail) = (vec![0; 256 * 1024], Vec::new());
+            while !tail.ends_with(end.as_bytes()) {
+                let count = reader.read(&mut chunk)?;
+                if count == 0 {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+                tail.drain(..tail.len().saturating_sub(end.len()));
+                tail.extend_from_slice(&chunk[count.saturating_sub(end.len())..count]);
+            }
+            Ok(())
+        })
     }
 
     /// Whether a section of `INFO` has this text.

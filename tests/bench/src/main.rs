@@ -7,6 +7,7 @@
 //!   cargo run --release -p holdfast-bench -- --peer valkey-server --rate 20000 --only "16 p1"
 //!   cargo run --release -p holdfast-bench -- --growth 20000000
 //!   cargo run --release -p holdfast-bench -- --peer valkey-server --saving 2.5 --runs 10
+//!   cargo run --release -p holdfast-bench -- --peer valkey-server --sweep [--only zadd]
 //!
 //! The server runs on one core and the load on another, both servers are primaries of the same
 //! 5,461 slots, and a run of ours is followed by one of the peer's: a noisy neighbour hits both.
@@ -25,6 +26,7 @@ mod pace;
 mod report;
 mod saving;
 mod servers;
+mod sweep;
 mod together;
 mod workloads;
 
@@ -47,10 +49,11 @@ struct Args {
     /// The peer's binary: redis-server or valkey-server.
     #[arg(long, default_value = "redis-server")]
     peer: PathBuf,
-    /// The first of two ports.
+    /// The first of two ports; the sweep takes four.
     #[arg(long, default_value_t = 21600)]
     port: u16,
-    /// Only workloads and memory cases whose name contains this.
+    /// Only workloads and memory cases whose name contains this; in the sweep, only this command
+    /// or family.
     #[arg(long)]
     only: Vec<String>,
     /// Seconds of one run.
@@ -98,6 +101,12 @@ struct Args {
     /// Instead of all this: fragmentation while the sizes of values change.
     #[arg(long)]
     churn: bool,
+    /// Instead of all this: CPU time and peak memory of every command, at two sizes.
+    #[arg(long)]
+    sweep: bool,
+    /// How often the sweep measures a case before it counts as over a limit.
+    #[arg(long, default_value_t = 3)]
+    attempts: usize,
     /// Standalone servers instead of primaries of 5,461 slots.
     #[arg(long)]
     standalone: bool,
@@ -124,6 +133,9 @@ impl Args {
 
 fn main() -> Result<(), Failure> {
     let args = Args::parse();
+    if args.sweep {
+        return run_sweep(&args);
+    }
     if let Some(gigabytes) = args.together {
         let [ours, _] = args.programs();
         return together::measure(&Program { core: None, cluster: true, ..ours }, gigabytes * 1e9);
@@ -182,6 +194,18 @@ fn main() -> Result<(), Failure> {
         std::fs::write(path, report.json())?;
     }
     Ok(())
+}
+
+fn run_sweep(args: &Args) -> Result<(), Failure> {
+    servers::allow_many_files()?;
+    let mut report = Report::default();
+    let programs = args.programs().map(|program| Program { core: None, ..program });
+    let failures = sweep::run(&programs, &args.only, args.attempts, &mut report)?;
+    if let Some(path) = &args.json {
+        std::fs::write(path, report.json())?;
+    }
+    failures.iter().for_each(|failure| eprintln!("{failure}"));
+    if failures.is_empty() { Ok(()) } else { Err("the sweep failed".into()) }
 }
 
 /// Runs of ours and of the peer, by turns.

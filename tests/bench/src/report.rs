@@ -1,12 +1,14 @@
 //! The figures: a table as they come, and JSON at the end.
 //!
-//! A ratio above 1 is in our favour. Not known here: how they were measured.
+//! A ratio above 1 is in our favour, except in the sweep, whose ratios are our cost divided by the
+//! peer's. Not known here: how they were measured.
 
 use serde_json::{Value, json};
 
 use crate::load::Run;
 use crate::memory::Bytes;
 use crate::pace::Paced;
+use crate::sweep::{Costs, SIZES, Verdict};
 
 /// All figures so far.
 #[derive(Debug, Default)]
@@ -98,6 +100,31 @@ impl Report {
         );
         self.rows.push(json!({
             "case": name, "used_memory": used, "resident": resident, "used_ratio": used_ratio,
+        }));
+    }
+
+    /// A case of the sweep. The table shows the tenfold size, and ratios at the worse size.
+    pub fn cost(&mut self, name: &str, costs: &Costs, verdict: &Verdict) {
+        if self.rows.is_empty() {
+            println!(
+                "{:<64} {:>15} {:>6} {:>13} {:>6} {:>6}",
+                "case (ours / peer)", "CPU ms", "ratio", "peak MiB", "ratio", "growth"
+            );
+        }
+        let cpu_ms = costs.0.map(|both| both.map(|cost| cost.cpu_ms));
+        let peak_mib = costs.0.map(|both| both.map(|cost| cost.peak_mib));
+        let tenfold = |[_, [ours, peer]]: [[f64; 2]; 2]| format!("{ours:.1} / {peer:.1}");
+        let Verdict { cpu_ratio, memory_ratio, growth, .. } = verdict;
+        println!(
+            "{name:<64.64} {:>15} {cpu_ratio:>6.1} {:>13} {memory_ratio:>6.1} {growth:>6.1}  {}",
+            tenfold(cpu_ms),
+            tenfold(peak_mib),
+            verdict
+        );
+        self.rows.push(json!({
+            "case": name, "sizes": SIZES, "cpu_ms": cpu_ms, "peak_mib": peak_mib,
+            "cpu_ratio": cpu_ratio, "memory_ratio": memory_ratio, "growth": growth,
+            "verdict": verdict.to_string(),
         }));
     }
 

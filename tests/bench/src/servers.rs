@@ -45,6 +45,13 @@ pub fn pin_this_process(core: usize) -> Result<(), Failure> {
     if status.success() { Ok(()) } else { Err("failed to pin the load to its core".into()) }
 }
 
+/// Raises the limit of open files, for thousands of connections.
+pub fn allow_many_files() -> Result<(), Failure> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+}
+
 impl Program {
     /// The same program so many ports further.
     pub fn beside(&self, ports: u16) -> Self {
@@ -158,8 +165,46 @@ impl Server {
 
     /// Its memory as the kernel counts it.
     pub fn rss_bytes(&self) -> Result<u64, Failure> {
+        self.status_bytes("VmRSS:")
+    }
+
+    /// The highest that this was since [`Server::reset_peak`].
+    pub fn peak_bytes(&self) -> Result<u64, Failure> {
+        self.status_bytes("VmHWM:")
+    }
+
+    /// Lowers its peak to the memory that it has now.
+    pub fn reset_peak(&self) -> Result<(), Failure> {
+        Ok(std::fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5")?)
+    }
+
+    /// Waits until all its threads sleep. It has then consumed what it was sent, and finished what
+    /// it frees in the background.
+    pub fn wait_until_idle(&self) -> Result<(), Failure> {
+        let began = Instant::now();
+        // Twice, because a thread may wake another that was looked at just before.
+        while self.is_busy()? || self.is_busy()? {
+            if began.elapsed() > START {
+                return Err(format!("the server on port {} stays busy", self.port).into());
+            }
+            std::thread::sleep(Duration::from_micros(500));
+        }
+        Ok(())
+    }
+
+    fn is_busy(&self) -> Result<bool, Failure> {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
+            let stat = std::fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
+            if stat.contains(") R ") || stat.contains(") D ") {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn status_bytes(&self, field: &str) -> Result<u64, Failure> {
         let text = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
+        let line = text.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
         let kib = line.split_whitespace().next().unwrap_or_default().parse::<u64>()?;
         Ok(kib * 1024)
     }
