@@ -100,7 +100,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     slots::slots(&context, &mut plan);
     scale::scale_in(&context, &mut plan);
     if !memory.stops_rollout {
-        rollout::rollout(&context, &mut plan);
+        rollout::rollout(&context, !memory.stops_switchovers, &mut plan);
     }
     fence::fence(&context, &mut plan);
     wished_primary::wished_primary(&context, &mut plan);

@@ -19,7 +19,7 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub(crate) use config_map::backlog_in;
+pub(crate) use config_map::{backlog_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
 pub use object::{Kind, Object, SecretPurpose, is_within};

@@ -6,9 +6,9 @@
 //!
 //! ```text
 //!   higher maxmemory     after the pods with a lower limit are replaced
-//!   lower maxmemory      when every shard has answered and its data fits
-//!   larger backlog       when the data fits beside it
-//!   lower memory limit   when the data and the maxmemory in force fit
+//!   lower maxmemory      when every shard has answered, and its data fits
+//!   larger backlog       likewise, beside the backlog
+//!   lower memory limit   likewise, and the maxmemory in force fits too
 //! ```
 //! Until then the value in force stays and the rest of the spec proceeds, so one edit can add
 //! shards and shrink the pods. The annotation `holdfast.dev/evict-down-to` accepts the eviction.
@@ -20,7 +20,7 @@ use holdfast_wire::state::{BootState, NodeState};
 use crate::api::ANNOTATION_EVICT;
 use crate::api::quantity::{self, in_mebibytes};
 use crate::observed::{MemoryResources, Observed, PodFact};
-use crate::resources::{Kind, backlog_in, max_memory_in, revision};
+use crate::resources::{Kind, backlog_in, max_memory_in, revision, revision_in};
 use crate::validate::{AUTO_PERCENT, SAFE_PERCENT, ValidatedCluster, percent_of};
 
 /// A full cache reports slightly more than its `maxmemory`, since some buffers are not counted.
@@ -44,8 +44,10 @@ pub(crate) struct Settings {
     pub(crate) held_back: Option<String>,
     /// The spec names what is held back, so it is not met. Otherwise it is only a default.
     pub(crate) is_blocked: bool,
-    /// A replaced pod would be OOM-killed, or would evict once it is primary.
+    /// A replaced pod would be OOM-killed.
     pub(crate) stops_rollout: bool,
+    /// An updated replica would evict once it is primary.
+    pub(crate) stops_switchovers: bool,
 }
 
 /// Decides the memory settings.
@@ -70,14 +72,15 @@ pub(crate) fn settings(cluster: &ValidatedCluster, observed: &Observed) -> Setti
         held_back: None,
         is_blocked: false,
         stops_rollout: false,
+        stops_switchovers: false,
     };
     if observed.carried.formed {
         let is_known = every_shard_answers(observed);
         settings.hold_max_memory(observed, cluster.max_memory_bytes, is_known);
-        settings.hold_backlog(observed);
+        settings.hold_backlog(observed, is_known);
         settings.hold_limit(observed, is_known);
-        if !outdated.is_empty() {
-            settings.hold_switchover(observed);
+        if let Some(desired) = desired.filter(|_| !outdated.is_empty()) {
+            settings.hold_switchover(observed, &outdated, desired);
         }
     }
     settings
@@ -95,38 +98,45 @@ impl Settings {
         if !is_below(Some(desired), standing) || self.accepts_eviction(desired) {
             return;
         }
-        let size = in_mebibytes(desired);
+        let held = format!("maxmemory is not lowered to {}", in_mebibytes(desired));
         let Some(pod) = first_above(observed, desired) else {
             if !is_known {
                 self.cluster.max_memory_bytes = standing;
-                self.held_back =
-                    Some(format!("maxmemory is lowered to {size} when every primary answers"));
+                self.held_back = Some(until_known(&held, desired));
             }
             return;
         };
-        // Without a maxmemory below the limit the data would grow until the OOM kill.
-        let limit = smallest_limit(&observed.pods).filter(|limit| is_below(Some(*limit), standing));
+        self.cluster.max_memory_bytes = standing;
         let used = answers(observed).map(|(_, state)| state.used_bytes).max().unwrap_or_default();
-        let frozen = limit.map(|limit| used.clamp(percent_of(limit, AUTO_PERCENT), limit));
-        self.cluster.max_memory_bytes = frozen.or(standing);
-        self.is_blocked = is_below(in_spec, self.cluster.max_memory_bytes);
-        let what = format!("maxmemory is not lowered to {size}, since {pod} holds more");
-        self.held_back = Some(with_remedy(&what, desired));
+        match smallest_limit(&observed.pods) {
+            // A LimitRange has given a new pod less than the others hold.
+            Some(limit) if used > limit => (self.is_blocked, self.stops_rollout) = (true, true),
+            // Without a maxmemory below the limit the data would grow until the OOM kill.
+            Some(limit) if is_known && is_below(Some(limit), standing) => {
+                self.cluster.max_memory_bytes = Some(used.max(percent_of(limit, AUTO_PERCENT)));
+            }
+            _ => {}
+        }
+        self.is_blocked |= is_below(in_spec, self.cluster.max_memory_bytes);
+        self.held_back = Some(with_remedy(&format!("{held}, since {pod} holds more"), desired));
     }
 
-    fn hold_backlog(&mut self, observed: &Observed) {
+    fn hold_backlog(&mut self, observed: &Observed, is_known: bool) {
         let standing = config_map(observed).and_then(backlog_in).unwrap_or(DEFAULT_BACKLOG_BYTES);
         let growth = self.cluster.config.backlog_bytes().unwrap_or(0).saturating_sub(standing);
         let Some(max) = self.cluster.max_memory_bytes.filter(|_| growth > 0) else { return };
-        let room = max.saturating_sub(growth);
-        if let Some(pod) = first_above(observed, room).filter(|_| !self.accepts_eviction(room)) {
-            self.cluster.config.live.insert("repl-backlog-size".to_owned(), standing.to_string());
-            let what = format!(
-                "repl-backlog-size is not raised, since it counts against maxmemory and the data \
-                 of {pod} would not fit beside it"
-            );
-            self.block(with_remedy(&what, room));
+        let (room, held) = (max.saturating_sub(growth), "repl-backlog-size is not raised");
+        match first_above(observed, room) {
+            _ if self.accepts_eviction(room) => return,
+            Some(pod) => {
+                let why =
+                    format!("it counts against maxmemory and the data of {pod} would not fit");
+                self.block(with_remedy(&format!("{held}, since {why} beside it"), room));
+            }
+            None if is_known => return,
+            None => self.held_back = Some(until_known(held, room)),
         }
+        self.cluster.config.live.insert("repl-backlog-size".to_owned(), standing.to_string());
     }
 
     fn hold_limit(&mut self, observed: &Observed, is_known: bool) {
@@ -140,53 +150,66 @@ impl Settings {
         }
         let room = percent_of(limit, SAFE_PERCENT);
         let desired = self.cluster.max_memory_within(Some(limit)).unwrap_or(room);
-        // Pods that cannot start with the larger limit must not wait for their own answer.
         let is_unbounded = is_known && is_below(Some(room), self.cluster.max_memory_bytes);
         let held = format!("the memory limit is not lowered to {}", in_mebibytes(limit));
-        let message = match (&self.held_back, first_above(observed, room)) {
-            (Some(why), _) if is_unbounded => format!("{held}: {why}"),
-            (_, Some(pod)) => format!(
+        let obstacle = match (&self.held_back, first_above(observed, room)) {
+            (Some(why), _) if is_unbounded => Some(format!("{held}: {why}")),
+            (_, Some(pod)) => Some(format!(
                 "{held} until the data of {pod} is down to {}; delete keys, add shards, or keep \
                  the former limit",
                 in_mebibytes(desired)
-            ),
-            _ => return,
+            )),
+            _ if is_known || larger.is_none() || self.accepts_eviction(desired) => return,
+            _ => None,
         };
+        self.stops_rollout |= obstacle.is_some();
+        match obstacle {
+            Some(message) => self.block(message),
+            None if self.is_blocked => {}
+            None => self.held_back = Some(until_known(&held, desired)),
+        }
         if let Some(MemoryResources { request, limit }) = larger {
-            let cluster = &mut self.cluster;
-            for (amounts, amount) in
-                [(&mut cluster.requests, request), (&mut cluster.limits, limit)]
-            {
+            let ValidatedCluster { requests, limits, .. } = &mut self.cluster;
+            for (amounts, amount) in [(requests, request), (limits, limit)] {
                 amounts.remove("memory");
                 amounts.extend(amount.clone().map(|amount| ("memory".to_owned(), amount)));
             }
         }
-        self.stops_rollout = true;
-        self.block(message);
     }
 
-    /// Another version or other options can need more memory for the same keys. A replica ignores
-    /// `maxmemory`, so that shows before it is promoted.
-    fn hold_switchover(&mut self, observed: &Observed) {
-        let Some(max) = self.cluster.max_memory_bytes else { return };
+    /// Another version can count more memory for the same keys. A replica ignores `maxmemory`, so
+    /// that shows before it is promoted and evicts. `outdated` are the pods that remain to be
+    /// replaced, and `desired` is the `maxmemory` that may wait for them.
+    fn hold_switchover(&mut self, observed: &Observed, outdated: &[&PodFact], desired: u64) {
+        let states = || outdated.iter().filter_map(|pod| pod.view.state());
         let is_heavier = |(pod, replica): &(&PodFact, &NodeState)| {
-            answers(observed).any(|(other, primary)| {
-                primary.node_id == replica.primary_id
-                    && other.revision != pod.revision
-                    && replica.used_bytes
-                        > percent_of(primary.used_bytes.max(max), REPLICA_SLACK_PERCENT)
-            })
+            let mut primary = states().filter(|primary| primary.node_id == replica.primary_id);
+            outdated.iter().all(|old| old.uid != pod.uid)
+                && replica.link_up
+                && primary.any(|primary| {
+                    replica.used_bytes > percent_of(primary.used_bytes, REPLICA_SLACK_PERCENT)
+                })
         };
-        let heavier = answers(observed).filter(|(_, state)| state.link_up).find(is_heavier);
-        if let Some((pod, _)) = heavier.filter(|_| !self.accepts_eviction(max)) {
+        let heavier: Vec<_> = answers(observed).filter(is_heavier).collect();
+        let above = |max: u64| heavier.iter().find(|(_, state)| exceeds(state.used_bytes, max));
+        let max = self.cluster.max_memory_bytes.unwrap_or(u64::MAX);
+        if self.accepts_eviction(max) {
+            return;
+        }
+        let in_force = config_map(observed).map(revision_in).unwrap_or_default();
+        self.stops_switchovers = above(max).is_some()
+            || heavier.iter().any(|(_, state)| state.config_revision != in_force);
+        if let Some((pod, _)) = above(max.max(desired)) {
             let what = format!(
                 "the update is paused, since {} counts more than maxmemory ({}) for the same keys \
                  as its primary",
                 pod.name,
                 in_mebibytes(max)
             );
-            self.stops_rollout = true;
             self.block(with_remedy(&what, max));
+        } else if above(max).is_some() && states().all(|state| state.primary_id.is_empty()) {
+            // Every replica has the higher limit, so an OOM kill of a primary loses nothing.
+            (self.cluster.max_memory_bytes, self.awaits_pods) = (Some(desired), false);
         }
     }
 
@@ -203,6 +226,15 @@ fn with_remedy(what: &str, room_bytes: u64) -> String {
     format!(
         "{what}. Give the nodes more memory, add shards or delete keys; or, to let them evict or \
          refuse writes, annotate the cluster with {ANNOTATION_EVICT}={}",
+        in_mebibytes(room_bytes)
+    )
+}
+
+/// A shard that does not answer may hold any amount of data.
+fn until_known(what: &str, room_bytes: u64) -> String {
+    format!(
+        "{what} until every primary answers. If its pods cannot start without the change, annotate \
+         the cluster with {ANNOTATION_EVICT}={}",
         in_mebibytes(room_bytes)
     )
 }

@@ -24,7 +24,7 @@ const OUTDATED: &str = "its revision is outdated";
 /// A node that has just started is given so long to catch up.
 const CATCHING_UP_MS: u64 = 10_000;
 
-pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
+pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut Plan) {
     let misplaced = context.observed.pods.iter().filter(|pod| waits_by_a_former_rule(context, pod));
     let why = "a pod finds no machine, and this one has rules that have changed since";
     plan.steps.extend(misplaced.map(|pod| delete(pod, why)));
@@ -79,6 +79,10 @@ pub(super) fn rollout(context: &Context<'_>, plan: &mut Plan) {
         let is_replica = |pod: &PodFact| pod.uid != leader.pod.uid;
         match of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal)) {
             Some(pod) if is_replica(pod) => deletions.push(delete(pod, OUTDATED)),
+            Some(pod) if !may_switch_over => {
+                let message = "it is replaced when the updated replicas fit within their maxmemory";
+                plan.wait(WaitingFor::Update, &pod.name, message.to_owned());
+            }
             // One primary at a time, since two elections would spoil each other; and first, so that
             // the former primaries of these shards go together.
             Some(_) if replace_primary(context, leader, plan) => return,

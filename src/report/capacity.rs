@@ -87,5 +87,5 @@ pub(super) fn disk_fault(
     let failing = topology.members.values().filter(|member| !member.state.disk_fault.is_empty());
     let member = failing.filter(|member| counts(member)).min_by_key(|member| &member.pod.name)?;
     let (pod, fault) = (&member.pod.name, &member.state.disk_fault);
-    Some(format!("{pod} cannot write to its volume: {fault}. If it is full, {DISK_REMEDY}"))
+    Some(format!("{pod} {fault}. If its volume is full, {DISK_REMEDY}"))
 }

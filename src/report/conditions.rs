@@ -141,7 +141,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         if !self.topology.is_covered() {
             return no("SlotsNotServed", "some slots are not served");
         }
-        match disk_fault(self.topology, |member| !member.slots.is_empty()) {
+        match disk_fault(self.topology, |one| !one.slots.is_empty() && one.state.refuses_writes) {
             Some(message) => (false, "DiskWriteFailed", message),
             None => yes("AllSlotsServed", "every slot is served"),
         }

@@ -88,7 +88,12 @@ impl History {
         self.last_served.retain(|last| last.shard < i32::from(shards) || exists(last.shard));
         for shard in observed.stateful_sets.iter().map(|set| set.shard) {
             let Leader::Member(primary) = topology.leader(shard) else { continue };
-            if !primary.is_serving_primary() || primary.slots.is_empty() {
+            if !primary.is_serving_primary() {
+                continue;
+            }
+            if primary.slots.is_empty() {
+                // It has given its slots away, so a later shard of this number begins empty.
+                self.last_served.retain(|last| last.boot_id != primary.state.boot_id);
                 continue;
             }
             let now = LastServed::of(shard, primary.state);

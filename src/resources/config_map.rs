@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 
 use holdfast_wire::id::ClusterId;
+use holdfast_wire::state::revision_of;
 use serde_json::{Value, json};
 
 use super::object::hash;
@@ -51,6 +52,11 @@ pub fn max_memory_in(live: &Value) -> Option<u64> {
 /// The same for `repl-backlog-size`.
 pub(crate) fn backlog_in(live: &Value) -> Option<u64> {
     bytes_in(live, "repl-backlog-size ")
+}
+
+/// The revision that nodes report once they have taken this ConfigMap over.
+pub(crate) fn revision_in(live: &Value) -> &str {
+    revision_of(live["data"][KEY].as_str().unwrap_or_default())
 }
 
 fn bytes_in(live: &Value, prefix: &str) -> Option<u64> {

@@ -4,7 +4,7 @@ use holdfast::api::{LastServed, RedisClusterStatus};
 use holdfast::observed::*;
 use holdfast::plan::{Plan, Step, plan};
 use holdfast::report::{EventNote, Outcome, report};
-use holdfast::resources::{AGAINST_PRUNING, Kind};
+use holdfast::resources::{AGAINST_PRUNING, Kind, max_memory_in};
 use holdfast_wire::state::{NodeState, VolumeState};
 use serde_json::{Value, json};
 
@@ -190,8 +190,12 @@ fn a_volume_is_reported_before_it_is_full_and_a_full_one_is_not_ready() {
         cluster.assert("Ready", "True");
     }
     assert_eq!(cluster.warned("VolumeNearlyFull"), 2);
-    for (pod, available) in [(1, "True"), (0, "False DiskWriteFailed")] {
-        cluster.reconcile(|seen| node(seen, pod).disk_fault = "No space left on device".into());
+    let failed = "False DiskWriteFailed";
+    for (pod, refuses, available) in [(1, true, "True"), (0, false, "True"), (0, true, failed)] {
+        cluster.reconcile(|observed| {
+            let node = node(observed, pod);
+            (node.disk_fault, node.refuses_writes) = ("No space left on device".into(), refuses);
+        });
         cluster.assert("Available", available);
         cluster.assert("DiskPressure", "True DiskWriteFailed");
         cluster.assert("DataLossRisk", "True DiskWriteFailed");
@@ -269,20 +273,84 @@ fn no_object_is_ever_without_both_an_owner_and_the_annotations_against_pruning()
     }
 }
 
-#[test]
-fn an_update_stops_before_it_promotes_a_replica_that_would_evict() {
-    let mut cluster = Watched::new(json!({"shards": 1, "maxMemory": "32Mi"}));
-    cluster.world.spec["image"] = json!({"tag": "2"});
-    let heavy = |observed: &mut Observed| {
-        if observed.pods.len() == 2 && observed.pods[1].view.state().is_some() {
-            node(observed, 1).used_bytes = 64 << 20;
+/// Nodes of the image `:2` count 64Mi for the keys of a shard.
+fn count_more(world: &World) -> impl Fn(&mut Observed) + use<> {
+    let is_new = |template: &Value| template["spec"]["containers"][0]["image"] == "holdfast/node:2";
+    let new = world.pods.iter().filter(|(_, pod)| is_new(&pod.template));
+    let new: Vec<String> = new.map(|(name, _)| name.clone()).collect();
+    move |observed| {
+        for pod in observed.pods.iter_mut().filter(|pod| new.contains(&pod.name)) {
+            if let NodeView::Answered { state, .. } = &mut pod.view {
+                state.used_bytes = if state.keys > 0 { 64 << 20 } else { 0 };
+            }
         }
-    };
-    let switches = |plan: Plan| plan.steps.iter().any(|step| matches!(step, Step::Failover { .. }));
-    assert!(!(0..40).any(|_| switches(cluster.reconcile(heavy))));
-    cluster.assert("Ready", "False Blocked: cache: the update is paused, since cache-0-1");
-    cluster.world.annotations.insert("holdfast.dev/evict-down-to".into(), "32Mi".into());
-    assert!(switches(cluster.reconcile(heavy)));
+    }
+}
+
+#[test]
+fn an_update_stops_before_it_promotes_a_replica_that_would_evict_and_every_remedy_works() {
+    let limit = |memory: &str| json!({"limits": {"memory": memory}});
+    for remedy in ["revert", "raise", "accept"] {
+        let spec = json!({"shards": 2, "image": {"tag": "1"}, "resources": limit("72Mi")});
+        let mut cluster = Watched::new(spec);
+        cluster.world.spec["image"]["tag"] = json!("2");
+        let switches = |cluster: &mut Watched| {
+            let steps = cluster.reconcile(count_more(&cluster.world)).steps;
+            steps.iter().any(|step| matches!(step, Step::Failover { .. }))
+        };
+        assert!(!(0..40).any(|_| switches(&mut cluster)));
+        cluster.assert("Ready", "False Blocked: cache: the update is paused, since cache-0-1");
+        let World { spec, annotations, .. } = &mut cluster.world;
+        match remedy {
+            "revert" => spec["image"]["tag"] = json!("1"),
+            "raise" => spec["resources"] = limit("128Mi"),
+            _ => drop(annotations.insert("holdfast.dev/evict-down-to".into(), "54Mi".into())),
+        }
+        for _ in 0..100 {
+            let max = cluster.world.objects.values().find_map(max_memory_in).unwrap();
+            assert!(!switches(&mut cluster) || remedy == "accept" || max == 96 << 20, "{remedy}");
+        }
+        cluster.assert("Ready", "True");
+    }
+}
+
+#[test]
+fn a_change_that_is_held_back_stays_so_while_the_nodes_are_silent() {
+    let backlog = json!({"repl-backlog-size": "40mb"});
+    for (field, value) in
+        [("resources", json!({"limits": {"memory": "16Mi"}})), ("config", backlog)]
+    {
+        let mut cluster = Watched::new(json!({"shards": 1, "maxMemory": "48Mi"}));
+        cluster.world.spec[field] = value;
+        for is_silent in [false, true, false] {
+            cluster.world.pods.values_mut().for_each(|pod| pod.silenced = is_silent);
+            cluster.reconcile(|_| ());
+            cluster.assert("MemorySafe", "False ChangeHeldBack");
+            let world = &cluster.world;
+            let applied = format!("{:?} {}", world.objects, world.sets["cache-0"].template);
+            assert!(!applied.contains("16Mi") && !applied.contains("40mb"), "{field}");
+        }
+    }
+}
+
+#[test]
+fn one_pod_with_a_small_limit_from_a_limit_range_does_not_make_the_others_evict() {
+    let mut cluster = Watched::new(json!({"shards": 1}));
+    cluster.reconcile(|observed| observed.pods[1].memory_limit_bytes = Some(8 << 20));
+    assert_eq!(cluster.world.objects.values().find_map(max_memory_in), None);
+    cluster.assert("Ready", "False Blocked");
+}
+
+#[test]
+fn a_shard_that_is_drained_and_created_again_has_lost_nothing() {
+    let mut cluster = Watched::new(limited(2));
+    cluster.world.spec["shards"] = json!(1);
+    let deletes = |step: &Step| matches!(step, Step::DeleteStatefulSet { .. });
+    assert!((0..200).any(|_| cluster.reconcile(|_| ()).steps.iter().any(deletes)));
+    assert_eq!(cluster.status.last_served.len(), 1);
+    cluster.world.spec["shards"] = json!(2);
+    cluster.until_ready();
+    assert_eq!(cluster.losses(), 0);
 }
 
 #[test]

@@ -79,7 +79,9 @@ fn fault(core: &Core) -> Option<DiskFault> {
 pub(super) fn publish(core: &Core) {
     let persists = core.config.yes(Name::Appendonly) || !core.config.save_points().is_empty();
     let estimate = core.persistence.size_sample.estimate(core.store.used_bytes() as u64);
-    core.shared.stats.disk.set_data(fault(core), if persists { estimate.max(1) } else { 0 });
+    let is_running = core.persistence.save.is_running() || core.persistence.aof.rewrite.is_some();
+    core.shared.stats.disk.set_rewrite(if persists { estimate.max(1) } else { 0 }, is_running);
+    core.shared.stats.disk.set_data(fault(core));
 }
 
 #[cfg(test)]

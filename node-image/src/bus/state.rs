@@ -134,7 +134,9 @@ impl Bus {
         state.keys = size(&shared.stats.keys);
         state.used_bytes = size(&shared.stats.used_bytes);
         state.volume = shared.stats.disk.volume();
-        state.disk_fault = shared.stats.disk.fault().map(|fault| fault.message).unwrap_or_default();
+        if let Some(fault) = shared.stats.disk.fault() {
+            (state.disk_fault, state.refuses_writes) = (fault.message, fault.refuses_writes);
+        }
         state.owes_file = shared.stats.owes_file.get() != 0;
         state.fence_token = self.controls.fence();
         let users = shared.users.load();

@@ -30,6 +30,8 @@ pub struct DiskFault {
 pub struct DiskStatus {
     space: ArcSwapOption<VolumeState>,
     rewrite_bytes: AtomicU64,
+    /// The free space when no snapshot or rewrite was last running.
+    available_at_rest: AtomicU64,
     data_fault: ArcSwapOption<DiskFault>,
     nodes_conf_fault: ArcSwapOption<DiskFault>,
 }
@@ -47,9 +49,19 @@ impl DiskStatus {
         fault.as_deref().cloned()
     }
 
+    /// Called by the core with the size of the next file; 0 without persistence. What a running
+    /// rewrite has taken of the free space is not needed a second time.
+    pub(crate) fn set_rewrite(&self, file_bytes: u64, is_running: bool) {
+        let available = self.space.load().as_deref().map_or(0, |space| space.available_bytes);
+        if !is_running {
+            self.available_at_rest.store(available, Relaxed);
+        }
+        let taken = self.available_at_rest.load(Relaxed).saturating_sub(available);
+        self.rewrite_bytes.store(file_bytes.saturating_sub(taken).max(file_bytes.min(1)), Relaxed);
+    }
+
     /// Called by the core.
-    pub(crate) fn set_data(&self, fault: Option<DiskFault>, rewrite_bytes: u64) {
-        self.rewrite_bytes.store(rewrite_bytes, Relaxed);
+    pub(crate) fn set_data(&self, fault: Option<DiskFault>) {
         if self.data_fault.load().as_deref() != fault.as_ref() {
             self.data_fault.store(fault.map(Arc::new));
         }

@@ -74,6 +74,8 @@ pub struct NodeState {
     /// The disk error for which the node refuses writes, or could not write its last snapshot or
     /// nodes.conf; empty when there is none.
     pub disk_fault: String,
+    /// Write commands are refused because of that error.
+    pub refuses_writes: bool,
     /// Replicas that are connected and in sync, by node id (primary only).
     pub synced_replicas: Vec<String>,
     /// What `users-file` names as its revision, once its users are in force;
@@ -126,7 +128,7 @@ pub struct VolumeState {
     /// Bytes that the node can still write.
     pub available_bytes: u64,
     /// Estimated size of the next snapshot or append-only base, which is written before the
-    /// previous one is deleted; 0 for a node without persistence.
+    /// previous one is deleted; while one is being written, of its rest. 0 without persistence.
     pub rewrite_bytes: u64,
 }
 
