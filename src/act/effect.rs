@@ -256,10 +256,9 @@ fn orders(step: &Step) -> Vec<Effect> {
         }
         Step::MigrateSlots { source, target, slots } => {
             let target = ["NODE".to_owned(), target.to_string()];
-            let head = ["CLUSTER", "MIGRATESLOTS"];
             let mut words = vec!["SLOTSRANGE".to_owned()];
             words.extend(bounds(slots));
-            vec![order_of(source, head, words, target)]
+            vec![order_of(source, ["CLUSTER", "MIGRATESLOTS"], words, target)]
         }
         Step::RepairSlots { on, slots, action } => repair(on, slots, *action),
         Step::CancelMigrations { source } => {

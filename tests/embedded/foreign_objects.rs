@@ -73,9 +73,15 @@ async fn what_another_application_or_cluster_has_made_is_named_and_left_alone() 
         target("services", "a-nodes"),
         target("poddisruptionbudgets", "copy"),
     ];
-    let before: Vec<Value> = foreign.iter().map(|target| get(api, target)).collect();
+    // A budget's status is written by its controller.
+    let content = |target: &Target| {
+        let object = get(api, target);
+        let marks = ["uid", "labels", "annotations", "ownerReferences"];
+        json!([object["spec"], object["data"], marks.map(|mark| &object["metadata"][mark])])
+    };
+    let before: Vec<Value> = foreign.iter().map(content).collect();
     let assert_unchanged_from = |first: usize| {
-        let now: Vec<Value> = foreign[first..].iter().map(|target| get(api, target)).collect();
+        let now: Vec<Value> = foreign[first..].iter().map(content).collect();
         assert_eq!(now, before[first..]);
     };
 
