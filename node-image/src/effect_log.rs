@@ -18,7 +18,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use holdfast_wire::resp::request::encode_into;
+use holdfast_wire::resp::request::{encode_into, encoded_len};
 use holdfast_wire::slot::Slot;
 
 /// What an entry of the log is.
@@ -104,6 +104,8 @@ impl Unit {
 
     fn add<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, changes: bool, args: &[A]) {
         let start = self.bytes.len();
+        // In one step: a large request would be copied at each doubling.
+        self.bytes.reserve(encoded_len(args));
         encode_into(&mut self.bytes, args);
         let bytes = start..self.bytes.len();
         self.effects.push(Effect { db, slot, changes, loose: false, bytes });
