@@ -335,6 +335,7 @@ pub(crate) fn on_vanished(core: &mut Core) {
 /// node may be the primary by then, and everybody would get what it finds. What a client may be
 /// told of its writes meanwhile is said in [`rewrite`].
 pub fn on_new_data(core: &mut Core) {
+    core.memory.has_discarded = false;
     mark::on_data(core);
     snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
     // A snapshot that is on its way holds the old data.

@@ -3,8 +3,9 @@
 //! `maxmemory-clients` bounds the sum over ordinary clients and subscribers; what it does not bound
 //! counts against `maxmemory`. A client is counted again whenever it was read from, written to or
 //! sent a message. When the sum is too large, the largest clients are ended first, until it is
-//! not. CLIENT NO-EVICT saves a client from that, though what it costs still counts. Without a
-//! bound nothing is counted.
+//! not. CLIENT NO-EVICT saves a client from that, though what it costs still counts. The input
+//! of a migration does not count, or a large key could never move. Without a bound nothing is
+//! counted.
 //!
 //! What may wait for one client is bounded by `client-output-buffer-limit`, also within one
 //! command, whose reply is given up as soon as it is over (see [`Bound`]). Without such a limit a
@@ -147,6 +148,23 @@ impl Client {
         self.memory_bytes() + announced.saturating_sub(self.input.capacity())
     }
 
+    /// What counts against `maxmemory-clients`.
+    fn bounded_bytes(&self) -> usize {
+        if self.is_migration {
+            self.memory_bytes() - self.input.capacity() - self.taken_bytes.0
+        } else {
+            self.claimed_bytes()
+        }
+    }
+
+    /// True when the next request is a key that MIGRATE or MOVEKEYS sends. That must be known
+    /// before the request is complete, because its payload is claimed as soon as it is announced.
+    fn is_receiving_key(&self) -> bool {
+        const NAME: &[u8] = b"\r\n$14\r\nRESTORE-ASKING\r\n";
+        let name = self.input.get(self.input_start + 2..self.input_start + 2 + NAME.len());
+        self.authenticated && name.is_some_and(|name| name.eq_ignore_ascii_case(NAME))
+    }
+
     /// The class of `client-output-buffer-limit` that it belongs to.
     pub fn output_class(&self) -> &'static str {
         match self.kind {
@@ -273,14 +291,17 @@ impl Core {
     }
 
     /// A message was added to a client's output. One turn can send more of them than the memory
-    /// holds, so the bound is enforced now rather than at its end.
+    /// holds, so the bound is enforced now rather than at its end. An eighth of it is freed, or
+    /// each further subscriber of the same message would have all clients counted and sorted again.
     pub(crate) fn on_pushed(&mut self, id: ClientId) {
         self.want_flush(id);
-        if self.memory.client_bytes_max.is_some() {
+        if let Some(max) = self.memory.client_bytes_max {
             let before = self.clients.claims;
             self.count_client(id);
-            if self.clients.claims > before {
-                self.evict_clients();
+            if self.clients.claims > before.max(max)
+                && self.clients.get(id).is_some_and(|client| !client.no_evict)
+            {
+                self.evict_clients_to(max - max / 8);
             }
         }
     }
@@ -294,7 +315,8 @@ impl Core {
             let counts = client.counts();
             let bytes = if counts { client.memory_bytes() } else { 0 };
             let before = std::mem::replace(&mut client.counted_bytes, bytes);
-            let claims = if counts { client.claimed_bytes() } else { 0 };
+            client.is_migration |= client.is_receiving_key();
+            let claims = if counts && !client.close_now { client.bounded_bytes() } else { 0 };
             let claimed = std::mem::replace(&mut client.claims, claims);
             let all = &mut self.clients;
             all.counted_bytes = all.counted_bytes + bytes - before;
@@ -310,13 +332,15 @@ impl Core {
 
     /// Ends the largest clients until the rest is within the bound.
     pub fn evict_clients(&mut self) {
-        let Some(max) = self.memory.client_bytes_max else { return };
-        if self.clients.claims <= max {
-            return;
+        if let Some(max) = self.memory.client_bytes_max.filter(|max| self.clients.claims > *max) {
+            self.evict_clients_to(max);
         }
+    }
+
+    /// Ends the largest clients until the rest claims at most `max` bytes.
+    pub(crate) fn evict_clients_to(&mut self, max: usize) {
         self.count_clients();
-        let leaving: usize = self.clients.iter().filter(|c| c.close_now).map(|c| c.claims).sum();
-        let mut sum = self.clients.claims - leaving;
+        let mut sum = self.clients.claims;
         let evictable = |c: &&Client| c.counts() && !c.no_evict && !c.close_now;
         let mut largest: Vec<(usize, ClientId)> =
             self.clients.iter().filter(evictable).map(|c| (c.claims, c.id)).collect();

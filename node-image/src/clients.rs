@@ -186,6 +186,8 @@ pub struct Client {
     pub waits_unanswered: bool,
     /// CLIENT NO-EVICT.
     pub no_evict: bool,
+    /// It brings keys of a migration: `maxmemory-clients` does not bound its input.
+    pub is_migration: bool,
     /// CLIENT NO-TOUCH.
     pub no_touch: bool,
     /// Unix time of the connection.
@@ -264,6 +266,7 @@ impl Client {
             reply_mode: ReplyMode::On,
             waits_unanswered: false,
             no_evict: false,
+            is_migration: false,
             no_touch: false,
             created_ms: now_ms,
             active_ms: now_ms,

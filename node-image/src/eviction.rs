@@ -98,8 +98,11 @@ fn make_room(core: &mut Core) {
         Room::HeldUp
     } else {
         let began = Instant::now();
-        let owed = if reduction > 0 { added * OWED_TIMES_NEAR_LIMIT } else { added };
-        let room = remove_some(core, surplus, owed, began);
+        let room = if reduction > 0 {
+            remove_near_limit(core, added * OWED_TIMES_NEAR_LIMIT, began)
+        } else {
+            remove_some(core, surplus, added, began)
+        };
         core.memory.counted_before = Some(core.counted_bytes());
         core.latency.note(Event::EvictionCycle, core.now_ms, began.elapsed());
         room
@@ -134,6 +137,34 @@ fn may_remove(core: &Core) -> bool {
 /// What the store holds, removed or not.
 fn held_bytes(core: &Core) -> usize {
     core.store.used_bytes() + core.store.buried_bytes()
+}
+
+/// What exceeds `maxmemory` goes as usual. For the reduction at most `owed` bytes or the quota go,
+/// a step at a time, so that the next sample can end it: the excess may have been brief.
+fn remove_near_limit(core: &mut Core, owed: usize, began: Instant) -> Room {
+    let mut allowed = owed.max(core.memory.resident.take_quota());
+    let step = resident::step(core).unwrap_or(usize::MAX);
+    let mut goal = core.counted_bytes().saturating_sub(core.memory.limit);
+    if goal == 0 && allowed == 0 {
+        return if core.memory.is_short { Room::None } else { Room::Enough };
+    }
+    loop {
+        if goal > 0 {
+            let held = held_bytes(core);
+            let room = remove_some(core, goal, allowed, began);
+            let freed = held.saturating_sub(held_bytes(core));
+            resident::note_evicted(core, freed);
+            if room != Room::Enough {
+                return room;
+            }
+            allowed = allowed.saturating_sub(freed);
+        }
+        let limit = core.memory.limit.saturating_sub(core.memory.resident.reduction());
+        goal = core.counted_bytes().saturating_sub(limit).min(allowed).min(step);
+        if goal == 0 {
+            return Room::Enough;
+        }
+    }
 }
 
 /// The goal is set once: what the DELs themselves cost, in messages to those who track keys, must

@@ -374,6 +374,7 @@ fn flush(core: &mut Core) {
 
 fn wants_snapshot(core: &Core, how: How) -> bool {
     match how.snapshot {
+        _ if core.memory.has_discarded => false,
         Snapshot::Write => true,
         Snapshot::Skip => false,
         Snapshot::AsConfigured => {
@@ -398,10 +399,13 @@ fn give_up(core: &mut Core) {
 
 /// Everything that was appended is on its way to the disk thread before this order.
 fn stop_disk(core: &mut Core) {
-    if core.store.is_empty() && core.persistence.mark.may_be_cleared() {
-        core.to_disk.send(ToDisk::Mark { has_data: false });
+    // After a discard the files hold data that memory does not: they stay as they are.
+    if !core.memory.has_discarded {
+        if core.store.is_empty() && core.persistence.mark.may_be_cleared() {
+            core.to_disk.send(ToDisk::Mark { has_data: false });
+        }
+        replication::resume::close_log(core);
     }
-    replication::resume::close_log(core);
     let (sender, answer) = channel();
     core.to_disk.send(ToDisk::Stop { answer: sender });
     core.shutdown.phase = Phase::Flushing { until_ms: core.now_ms + FLUSH_MS, answer };

@@ -12,6 +12,7 @@
 //!
 //! Safe means written under `appendfsync everysec` and `no`, and synced under `always`. While the
 //! disk refuses writes nothing becomes safe and write commands are refused, so reads do not wait.
+//! Nor do they once a disk has made no progress for seconds; writers and pushes then wait on.
 //! Not known here: sockets, and what the output says.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -28,6 +29,9 @@ use crate::messages::ToBus;
 /// How long the reply to a write waits for a disk that refuses it, before its connection is closed.
 const REFUSED_MS_MAX: i64 = 3000;
 
+/// A disk that releases nothing for so long is reported, and readers no longer wait for it.
+const STALLED_MS: i64 = 5000;
+
 /// What waits, and for what.
 #[derive(Debug, Default)]
 pub(super) struct Held {
@@ -40,6 +44,9 @@ pub(super) struct Held {
     clients: BTreeSet<ClientId>,
     messages: VecDeque<(u64, Vec<Published>)>,
     refused_since_ms: Option<i64>,
+    /// The first tick that found a turn waiting since the last release.
+    waiting_since_ms: Option<i64>,
+    pub(super) is_stalled: bool,
     /// A script blocks the turn, and others are answered beside it.
     is_busy: bool,
 }
@@ -124,6 +131,7 @@ fn release(core: &mut Core) {
         held.turns.pop_front();
     }
     if held.released != before {
+        (held.waiting_since_ms, held.is_stalled) = (None, false);
         take(&mut held.clients).into_iter().for_each(|id| core.want_flush(id));
         send_messages(core);
     }
@@ -131,8 +139,17 @@ fn release(core: &mut Core) {
 
 /// A client was sent what may leave. If more is held, it is flushed again with the next release.
 pub(crate) fn on_flushed(core: &mut Core, id: ClientId) {
-    let held = &mut core.persistence.held;
-    if core.clients.get(id).is_some_and(|client| is_held(client, held.released)) {
+    let (is_replica, held) = (core.replication.is_replica(), &mut core.persistence.held);
+    let Some(client) = core.clients.get_mut(id) else { return };
+    if !is_held(client, held.released) {
+        return;
+    }
+    // Only after a flush does `speaks_of_writes` cover the running turn.
+    let is_reader = is_replica || !client.speaks_of_writes;
+    if held.is_stalled && is_reader && !client.output.has_push_after(held.released) {
+        client.output.wait_at_most(0);
+        core.want_flush(id);
+    } else {
         held.clients.insert(id);
     }
 }
@@ -194,7 +211,21 @@ fn release_readers(core: &mut Core) {
     }
 }
 
+fn detect_stall(core: &mut Core) {
+    let is_failing = core.persistence.has_failed() || is_refused(core);
+    let held = &mut core.persistence.held;
+    if is_failing || held.turns.is_empty() || !core.log.holds_replies() {
+        (held.waiting_since_ms, held.is_stalled) = (None, false);
+    } else if core.now_ms - *held.waiting_since_ms.get_or_insert(core.now_ms) >= STALLED_MS
+        && !std::mem::replace(&mut held.is_stalled, true)
+    {
+        tracing::warn!("The disk does not respond. Writes wait for it; reads no longer do.");
+        take(&mut held.clients).into_iter().for_each(|id| core.want_flush(id));
+    }
+}
+
 pub(super) fn cron(core: &mut Core) {
+    detect_stall(core);
     if !is_refused(core) {
         core.persistence.held.refused_since_ms = None;
     } else if core.now_ms - *core.persistence.held.refused_since_ms.get_or_insert(core.now_ms)

@@ -45,7 +45,10 @@ pub(super) struct Rewrite {
 /// True when there is work for another turn at once. Snapshots need none: the answers of their
 /// encoders and the sockets of slow replicas bring a turn about.
 pub fn wants_turn(core: &Core) -> bool {
-    may_rewrite(core) && !is_inside_transaction(core) && !core.persistence.is_rewriting()
+    // Fillers enter the log after the turn's effects were handed over, and replies wait for them.
+    let has_more = core.log.holds_replies() && core.persistence.aof.given != core.log.end();
+    (has_more && !super::boot::is_loading(core))
+        || (may_rewrite(core) && !is_inside_transaction(core) && !core.persistence.is_rewriting())
 }
 
 pub(super) fn outgrown(aof: &Aof, config: &Config) -> bool {
@@ -71,6 +74,7 @@ pub(super) fn may_rewrite(core: &Core) -> bool {
     // take the empty file for all that there ever was.
     aof.wanted
         && !core.persistence.mark.is_bereft()
+        && !core.memory.has_discarded
         && (begins || !core.persistence.save.is_running())
 }
 

@@ -127,8 +127,16 @@ pub(super) fn remove_abandoned(config: &Config) {
     });
 }
 
+/// The empty store of a replica that made room for a full sync must not replace its files.
+pub fn check_has_data(core: &Core) -> Result<(), String> {
+    const DISCARDED: &str = "this replica has discarded its data for a full synchronization; \
+                             try again when that has completed";
+    if core.memory.has_discarded { Err(DISCARDED.to_owned()) } else { Ok(()) }
+}
+
 /// Saves, and returns when it is done: SAVE and the last act of a node.
 pub fn save_now(core: &mut Core) -> Result<(), String> {
+    check_has_data(core)?;
     let save = Save { temporary: temporary_of_save(&core.config), ..plan(core) };
     let mut written = write_now(core, &save.temporary);
     if written.is_ok() {
@@ -211,7 +219,8 @@ pub fn cancel(core: &mut Core) -> bool {
 /// being written is given up.
 pub fn forget_all(core: &mut Core) {
     give_up(core);
-    if core.config.save_points().is_empty() || super::boot::is_loading(core) {
+    let is_partial = super::boot::is_loading(core) || core.memory.has_discarded;
+    if core.config.save_points().is_empty() || is_partial {
         return;
     }
     // A failure is in the log and in INFO, and stops writes like that of any other snapshot.
@@ -223,6 +232,7 @@ pub fn forget_all(core: &mut Core) {
 
 /// BGSAVE.
 pub fn begin(core: &mut Core) -> Result<(), String> {
+    check_has_data(core)?;
     let mut save = plan(core);
     // SAVE, as the node's last act, may run beside this one; and the thread of one that was given
     // up may still write to its file, and delete it, when the next one has begun.
@@ -290,7 +300,7 @@ pub(super) fn soon(core: &mut Core) {
 pub(super) fn cron(core: &mut Core) {
     let state = &core.persistence.save;
     let patient = state.error.is_none() || core.now_ms - state.last_try_ms > RETRY_MS;
-    if state.is_running() || !patient {
+    if state.is_running() || !patient || core.memory.has_discarded {
         return;
     }
     let age_s = u64::try_from((core.now_ms - state.last_ms) / 1000).unwrap_or(0);

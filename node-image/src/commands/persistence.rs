@@ -52,6 +52,7 @@ fn save_command(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError>
     if ctx.core.persistence.save.is_running() {
         return Err(BUSY);
     }
+    save::check_has_data(ctx.core).map_err(|error| CommandError::text(format!("ERR {error}")))?;
     match save::save_now(ctx.core) {
         Ok(()) => ctx.reply.simple("OK"),
         // The log tells why; clients know this text.
@@ -96,6 +97,7 @@ fn bgrewriteaof(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError>
             "ERR Background append only file rewriting already in progress",
         ));
     }
+    save::check_has_data(ctx.core).map_err(|error| CommandError::text(format!("ERR {error}")))?;
     want_rewrite(ctx.core);
     ctx.reply.simple(if ctx.in_exec || ctx.core.persistence.save.is_running() {
         "Background append only file rewriting scheduled"

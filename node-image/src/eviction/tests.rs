@@ -5,7 +5,7 @@ use holdfast_store::CutFilter;
 use super::*;
 use crate::clients::{ClientId, ClientKind};
 use crate::commands::table;
-use crate::core::tests::{core, set};
+use crate::core::tests::{connect, core, say, set};
 use crate::transport::Socket;
 use crate::waiting;
 
@@ -132,4 +132,34 @@ fn a_client_that_is_ended_for_its_cost_costs_nothing_at_once() {
     assert!(!is_short(&mut core));
     assert_eq!(core.shared.stats.evicted_clients.get(), 1);
     assert_eq!(core.shared.stats.evicted_keys.get(), 0);
+}
+
+#[test]
+fn a_push_over_the_bound_frees_an_eighth_of_it() {
+    let mut core = core();
+    set(&mut core, "maxmemory-clients", "1mb");
+    let clients: Vec<_> = (0..40).map(|_| connect(&mut core)).collect();
+    for (id, _) in &clients {
+        core.push(*id, &vec![b'x'; 30_000]);
+        if !core.to_close.is_empty() {
+            break;
+        }
+    }
+    assert!((768 << 10..=896 << 10).contains(&core.clients.claims), "{}", core.clients.claims);
+}
+
+#[test]
+fn a_migrated_key_above_the_bound_of_clients_disconnects_nobody() {
+    for (name, is_evicted) in [("RESTORE-ASKING", false), ("RESTORE", true)] {
+        let mut core = core();
+        set(&mut core, "maxmemory-clients", "1mb");
+        let ((source, _a), (other, _b)) = (connect(&mut core), connect(&mut core));
+        say(&mut core, other, &["PING"]);
+        let head = format!("*4\r\n${}\r\n{name}\r\n$1\r\nk\r\n$1\r\n0\r\n$5000000\r\n", name.len());
+        core.clients.get_mut(source).unwrap().input.extend(head.bytes());
+        crate::execute::go_on(&mut core, source);
+        core.count_client(source);
+        core.evict_clients();
+        assert_eq!(core.to_close, Vec::from_iter(is_evicted.then_some(source)), "{name}");
+    }
 }

@@ -9,10 +9,12 @@
 //!   above `soft`               they are returned at once; lagging replicas are disconnected;
 //!                              a replica in a full sync discards its old data;
 //!                              the effective `maxmemory` falls, down to zero at `hard`
+//!   above `hard`               clients with large buffers are disconnected
 //! ```
 //!
-//! The second row applies only where a memory limit is known. The reduction depends on nothing but
-//! the latest sample, so it does not accumulate when evicting keys frees no page.
+//! The last two rows apply only where a memory limit is known. The reduction depends on nothing but
+//! the latest sample, so it does not accumulate when evicting keys frees no page. Large client
+//! buffers are left out of it: evicting keys would not shrink them.
 //! Not known here: which keys are evicted.
 
 use std::path::Path;
@@ -25,6 +27,8 @@ use crate::replication::{feed, receive::room};
 
 /// The fewest bytes between two samples.
 const STEP_BYTES_MIN: usize = 256 << 10;
+/// A client that costs more than this has a large request or a backlog of replies.
+const LARGE_CLIENT_BYTES: usize = 64 << 10;
 /// How often the limit of the container is read: a pod can be resized in place.
 const LIMIT_EVERY_MS: i64 = 1000;
 /// How often the log mentions a reduced `maxmemory`.
@@ -87,6 +91,12 @@ pub struct Resident {
     next_warning_ms: i64,
     /// Bytes that were allocated or replicated since the last sample.
     written: usize,
+    /// Bytes that were evicted under a reduction since the last sample.
+    evicted: usize,
+    /// Bytes that the reduction may evict although nothing was added.
+    quota: usize,
+    /// Bytes that clients must give up at the end of this turn.
+    client_excess: usize,
     /// The sum of the replication offset and of a full sync's progress at the last turn's end.
     traffic: u64,
     /// The smallest resident set since free pages were last returned.
@@ -107,6 +117,11 @@ impl Resident {
         self.reduction
     }
 
+    /// Takes the quota, which each tick and each step of writes renews.
+    pub(crate) fn take_quota(&mut self) -> usize {
+        std::mem::take(&mut self.quota)
+    }
+
     /// The configuration has changed: the next tick reads the limit again.
     pub(super) fn reset(&mut self) {
         self.next_limit_ms = 0;
@@ -114,7 +129,7 @@ impl Resident {
 }
 
 /// Bytes between two samples; `None` when there is no limit of either kind.
-fn step(core: &Core) -> Option<usize> {
+pub(crate) fn step(core: &Core) -> Option<usize> {
     core.memory.budget().map(|budget| (budget / 128).max(STEP_BYTES_MIN))
 }
 
@@ -126,12 +141,31 @@ pub(crate) fn note_written(core: &mut Core, bytes: usize) {
     }
 }
 
+/// Notes that so many bytes were evicted. After a step of them the reduction is measured again.
+pub(crate) fn note_evicted(core: &mut Core, bytes: usize) {
+    let (step, state) = (step(core), &mut core.memory.resident);
+    if state.reduction == 0 {
+        return;
+    }
+    state.evicted += bytes;
+    if step.is_some_and(|step| state.evicted >= step) {
+        // The sample must not include the pages that were just freed.
+        state.floor = 0;
+        sample(core);
+        core.memory.resident.quota = 0;
+    }
+}
+
 /// The end of a turn: what it replicated or received takes memory even if the data did not grow.
 pub(crate) fn on_turn(core: &mut Core) {
     let received = core.shared.stats.repl_input_bytes.get() + room::incoming_bytes(core) as u64;
     let traffic = core.log.end().wrapping_add(received);
     let before = std::mem::replace(&mut core.memory.resident.traffic, traffic);
     note_written(core, usize::try_from(traffic.saturating_sub(before)).unwrap_or(usize::MAX));
+    let excess = std::mem::take(&mut core.memory.resident.client_excess);
+    if excess > 0 {
+        core.evict_clients_to(core.clients.claims.saturating_sub(excess));
+    }
     if std::mem::take(&mut core.memory.resident.is_tight) {
         room::make(core);
     }
@@ -160,9 +194,12 @@ fn resident_bytes() -> usize {
 
 fn sample(core: &mut Core) {
     core.memory.resident.written = 0;
+    core.memory.resident.evicted = 0;
+    core.memory.resident.client_excess = 0;
     core.memory.resident.reduction = 0;
     let Some(step) = step(core) else { return allocator::release_on_free(false) };
     let (maxmemory, state) = (core.memory.limit, &mut core.memory.resident);
+    state.quota = step;
     let marks = state.limit.map(|limit| Marks::of(limit, maxmemory));
     let is_above_soft = |resident: usize| marks.is_some_and(|marks| resident > marks.soft);
     let is_above = |resident: usize, part: usize| {
@@ -191,9 +228,19 @@ fn relieve(core: &mut Core, marks: Marks, resident: usize) {
     if feed::close_costliest(core) {
         return;
     }
+    let (mut buffers, mut evictable) = (0, 0);
+    for client in core.clients.iter().filter(|client| client.counted_bytes > LARGE_CLIENT_BYTES) {
+        buffers += client.counted_bytes;
+        evictable += if client.no_evict { 0 } else { client.counted_bytes.min(client.claims) };
+    }
     let (maxmemory, state) = (core.memory.limit, &mut core.memory.resident);
     state.is_tight = true;
-    state.reduction = marks.reduction(resident, maxmemory);
+    state.reduction = marks.reduction(resident.saturating_sub(buffers), maxmemory);
+    // Once these buffers are freed, their pages must be returned before they count as excess.
+    state.floor = state.floor.min(resident.saturating_sub(buffers));
+    if evictable >= (marks.hard - marks.soft) / 2 {
+        state.client_excess = resident.saturating_sub(marks.hard).min(evictable);
+    }
     if core.now_ms >= state.next_warning_ms {
         state.next_warning_ms = core.now_ms + WARNING_EVERY_MS;
         tracing::warn!(
@@ -209,7 +256,60 @@ fn relieve(core: &mut Core, marks: Marks, resident: usize) {
 mod tests {
     use super::*;
 
+    use crate::core::tests::{connect, core, set};
+    use crate::eviction;
+
     const MB: usize = 1 << 20;
+
+    /// 8 MB of keys. The process has no limit, so that any real sample lifts a reduction.
+    fn cache() -> Core {
+        let mut core = core();
+        for n in 0..800 {
+            core.store.insert_text(0, n.to_string().as_bytes(), &[b'x'; 10_000], None, 0);
+        }
+        set(&mut core, "maxmemory-policy", "allkeys-random");
+        set(&mut core, "maxmemory-eviction-tenacity", "100");
+        set(&mut core, "maxmemory", "96mb");
+        core
+    }
+
+    #[test]
+    fn a_brief_excess_costs_one_step_of_keys_however_many_commands_follow() {
+        let mut core = cache();
+        core.memory.resident.quota = step(&core).unwrap();
+        for _ in 0..200 {
+            core.memory.resident.reduction = 96 * MB;
+            assert!(!eviction::is_short(&mut core));
+        }
+        assert!((700..800).contains(&core.store.len(0)), "{}", core.store.len(0));
+    }
+
+    #[test]
+    fn a_large_write_evicts_only_until_a_sample_lifts_the_reduction() {
+        let mut core = cache();
+        assert!(!eviction::is_short(&mut core));
+        core.memory.resident.reduction = 96 * MB;
+        core.store.insert_text(0, b"large", &vec![b'x'; MB / 2], None, 0);
+        assert!(!eviction::is_short(&mut core));
+        assert_eq!(core.memory.resident.reduction, 0);
+        assert!(core.store.len(0) > 700, "{}", core.store.len(0));
+    }
+
+    #[test]
+    fn client_buffers_evict_no_keys_and_are_disconnected_above_the_hard_mark() {
+        let mut core = cache();
+        let ((slow, _a), (other, _b)) = (connect(&mut core), connect(&mut core));
+        core.clients.get_mut(slow).unwrap().output.push_owned(vec![0; 10 * MB], 0);
+        core.count_clients();
+        let marks = Marks::of(128 * MB, 96 * MB);
+        for (resident_mb, closed) in [(118, vec![]), (121, vec![slow])] {
+            relieve(&mut core, marks, resident_mb * MB);
+            assert_eq!(core.memory.resident.reduction, 0);
+            on_turn(&mut core);
+            assert_eq!(core.to_close, closed);
+        }
+        assert!(!core.clients.get(other).unwrap().close_now);
+    }
 
     #[test]
     fn maxmemory_falls_slowly_at_first_and_to_zero_before_the_limit() {

@@ -45,8 +45,9 @@ const COUNTS_FOR: Duration = Duration::from_secs(1);
 /// Why nothing changes hands although all has been sent.
 const TARGET_ALONE: &str = "no replica of the target has had what came for a minute; see why they \
                             do not keep up, or remove them";
-const SOURCE_ALONE: &str = "a replica of this node is alive and has not followed it for a minute; \
-                            see why, or remove it";
+const SOURCE_ALONE: &str = "is alive and has not followed it for a minute; see why, or remove it. \
+                            A Redis or Valkey replica must announce the port, and announce or \
+                            connect from the address or hostname, that CLUSTER NODES shows for it";
 
 /// True when the majority knows a living replica of that node.
 fn has_replica(road: &Road, id: NodeId) -> bool {
@@ -279,7 +280,12 @@ impl Leave {
 
     /// True when a replica that does not follow this node has kept it from giving its word.
     pub(super) fn is_unheard(&self) -> bool {
-        self.epoch_max.is_some() && self.by == Heard::NotByAll
+        self.epoch_max.is_some() && matches!(self.by, Heard::NotByAll(_))
+    }
+
+    /// That replica, if it is known.
+    pub(super) fn missing(&self) -> Option<NodeId> {
+        if let Heard::NotByAll(replica) = self.by { replica } else { None }
     }
 }
 
@@ -294,9 +300,13 @@ impl Unheard {
     }
 
     /// One of them has not, again. An error when that goes on for too long.
-    pub(super) fn goes_on(&mut self) -> Result<(), JobError> {
+    pub(super) fn goes_on(&mut self, replica: Option<NodeId>) -> Result<(), JobError> {
         let since = self.0.get_or_insert_with(Instant::now);
-        if since.elapsed() < PATIENCE { Ok(()) } else { Err(not_handed_over(SOURCE_ALONE)) }
+        if since.elapsed() < PATIENCE {
+            return Ok(());
+        }
+        let id = replica.map(|id| format!(" ({id})")).unwrap_or_default();
+        Err(not_handed_over(&format!("a replica of this node{id} {SOURCE_ALONE}")))
     }
 }
 

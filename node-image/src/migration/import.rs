@@ -160,6 +160,7 @@ pub(crate) fn begin(
     let command = mark(&slots, TransitChange::Stray);
     let asker = Asker::Client(token);
     core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
+    exempt(core, client);
     let arrival = Arrival::Flowing;
     let import = Import {
         job,
@@ -212,7 +213,15 @@ pub(crate) fn resume(core: &mut Core, client: ClientId, job: &[u8]) -> Result<Pl
     (import.is_cut_off, import.waits_until_ms) = (false, None);
     let former = std::mem::replace(&mut import.client, client);
     core.close(former);
+    exempt(core, client);
     Ok(place)
+}
+
+/// One element of a key can be larger than `maxmemory-clients`.
+fn exempt(core: &mut Core, client: ClientId) {
+    if let Some(client) = core.clients.get_mut(client) {
+        client.is_migration = true;
+    }
 }
 
 /// ABANDON: the attempt ends with this connection.

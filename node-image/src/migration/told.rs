@@ -99,8 +99,8 @@ pub enum Heard {
     ByAll,
     /// One of them is just getting a copy, and hears it then.
     BySomeSoon,
-    /// One of them is alive and does not follow this node.
-    NotByAll,
+    /// One of them is alive and does not follow this node: this one, if it is known which.
+    NotByAll(Option<NodeId>),
 }
 
 /// Whether the replicas know that these slots may be claimed. One that is alive and does not get
@@ -111,17 +111,18 @@ pub(super) fn heard(core: &Core, slots: &SlotSet) -> Heard {
     let promised = told.promises.values().fold(SlotSet::new(), |all, one| all.union(&one.slots));
     let has_heard = |one: &Replica| told.to.contains(&one.client) && one.acked >= told.until;
     let me = Some(core.routing.my_id);
-    let mut follows = core.routing.nodes.iter().filter(|node| node.primary == me && !node.failed);
+    let follows = core.routing.nodes.iter().filter(|node| node.primary == me && !node.failed);
     // A stock replica cannot be bound, so that there is nothing to wait for once it is online.
     let is_done = |one: &&Replica| one.node_id.is_none() || has_heard(one);
     let knows =
         |id| feed.online().filter(is_done).any(|one| members::node_of(core, one) == Some(id));
-    if slots.is_subset(&promised) && follows.all(|node| knows(node.id)) {
+    let missing = follows.map(|node| node.id).find(|id| !knows(*id));
+    if slots.is_subset(&promised) && missing.is_none() {
         Heard::ByAll
     } else if members::connected(core).any(|one| one.stage != Stage::Online) {
         Heard::BySomeSoon
     } else {
-        Heard::NotByAll
+        Heard::NotByAll(missing)
     }
 }
 

@@ -286,6 +286,7 @@ impl<'a> Transfer<'a> {
         let Some(leave) = &mut self.leave else { return Ok(()) };
         let Some(news) = leave.hear(road, &self.slots) else { return Ok(()) };
         let is_unheard = news == News::MayNot && leave.is_unheard();
+        let missing = leave.missing();
         self.leave = None;
         if self.course.on(news) == Step::Close {
             tracing::info!("Slot migration {}: the slots change hands.", self.line.job.name);
@@ -302,7 +303,7 @@ impl<'a> Transfer<'a> {
             return Ok(());
         }
         self.close_after = Instant::now() + HEARD_AGAIN_AFTER;
-        self.unheard.goes_on()
+        self.unheard.goes_on(missing)
     }
 
     fn try_later(&mut self) {

@@ -278,6 +278,11 @@ pub fn ip(core: &Core, client: ClientId) -> String {
     if let Some(replica) = replica.filter(|replica| !replica.ip.is_empty()) {
         return replica.ip.clone();
     }
+    socket_ip(core, client)
+}
+
+/// The address from which a replica has connected, whatever it announces.
+pub(super) fn socket_ip(core: &Core, client: ClientId) -> String {
     let address = core.clients.get(client).map_or("", |client| client.address.as_str());
     let ip = address.rsplit_once(':').map_or(address, |(ip, _)| ip);
     ip.trim_matches(['[', ']']).to_owned()

@@ -212,3 +212,44 @@ fn a_full_disk_closes_the_writer_and_answers_readers() {
         assert_eq!(world.core.to_close, [writer]);
     }
 }
+
+#[test]
+fn a_hung_disk_is_a_fault_that_holds_writers_and_pushes_but_not_readers() {
+    let mut world = World::new("everysec");
+    set(&mut world.core, "notify-keyspace-events", "KEA");
+    let listener = world.client(&["SUBSCRIBE __keyevent@0__:set"]);
+    world.end_turn();
+    let writer = world.client(&["SET k v"]);
+    crate::leave::speaks_of_writes(&mut world.core, writer);
+    world.end_turn();
+    let early = world.client(&["PING"]);
+    let mut served_after = |ms: i64| {
+        world.core.now_ms += ms;
+        aof::cron(&mut world.core);
+        &world.end_turn() | &world.end_turn()
+    };
+    assert_eq!(served_after(0), BTreeSet::new());
+    assert_eq!(served_after(STALLED_MS - 1), BTreeSet::new());
+    assert_eq!(served_after(1), [early].into());
+    let late = world.client(&["GET other"]);
+    assert_eq!(&world.end_turn() | &world.end_turn(), [late].into());
+    assert!(world.core.shared.stats.disk.fault().is_some_and(|fault| !fault.refuses_writes));
+    assert_eq!(world.core.to_close, []);
+
+    let offset = world.appended().1.unwrap();
+    on_message(&mut world.core, FromDisk::Written { offset });
+    assert_eq!(world.end_turn(), [listener, writer].into());
+    aof::cron(&mut world.core);
+    assert_eq!(world.core.shared.stats.disk.fault(), None);
+}
+
+#[test]
+fn a_filler_behind_the_effects_of_a_turn_goes_to_the_disk_without_waiting_for_a_tick() {
+    let mut world = World::new("everysec");
+    let filler = encode(&["REPLCONF", "GETACK", "*"]);
+    world.core.log.append_raw(crate::effect_log::EntryKind::Filler, 0, None, &filler);
+    assert!(aof::wants_turn(&world.core));
+    world.end_turn();
+    assert_eq!(world.appended().1, Some(world.core.log.end()));
+    assert!(!aof::wants_turn(&world.core));
+}

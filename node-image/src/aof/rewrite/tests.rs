@@ -172,3 +172,24 @@ fn a_set_whose_first_base_was_given_up_is_never_gone_on_with() {
     assert!(orders.iter().any(|order| matches!(order, ToDisk::Close)));
     assert!(!orders.iter().any(|order| matches!(order, ToDisk::NextIncrement { .. })));
 }
+
+#[test]
+fn a_replica_that_discarded_its_data_leaves_its_files_and_its_mark_alone() {
+    let mut world = World::new("everysec");
+    world.core.persistence.mark.begin(true, true);
+    set(&mut world.core, "save", "1 1");
+    world.core.changes_since_save = 1;
+    world.core.memory.has_discarded = true;
+    want_rewrite(&mut world.core);
+    world.turn(2000);
+    assert!(!world.core.persistence.is_rewriting() && !world.core.persistence.save.is_running());
+    assert!(crate::aof::save::save_now(&mut world.core).is_err());
+    assert!(refuse_write(&world.core).is_none(), "it is no disk fault");
+
+    crate::shutdown::on_signal(&mut world.core, false);
+    (0..3).for_each(|_| crate::shutdown::on_turn(&mut world.core));
+    let orders: Vec<ToDisk> = world.disk.try_iter().collect();
+    assert!(matches!(orders.last(), Some(ToDisk::Stop { .. })));
+    assert!(!orders.iter().any(|order| matches!(order, ToDisk::Mark { .. })));
+    assert!(!crate::disk::snapshot_path(&world.core.config).exists());
+}

@@ -2,9 +2,9 @@
 //!
 //! The old data normally stays until the new data is complete. When the resident set nears the
 //! limit, the old keys are discarded instead: being killed would lose them as well, and every
-//! restart would load them from disk and be killed again. The files on disk keep the old copy
-//! until the next save or rewrite. Until a sync completes, the node reports that it has no copy
-//! and refuses reads.
+//! restart would load them from disk and be killed again. The files on disk keep the old copy.
+//! Until a sync completes, the node reports that it has no copy and refuses reads, saves and
+//! rewrites.
 //!
 //! Not known here: how the resident set is measured.
 
