@@ -78,7 +78,8 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
     let cluster = Cluster::create(3, 0, &[EXTRA, SETTINGS, &allow[..]].concat());
     let primary = &cluster.nodes[2];
     let strict = ["--save", "", "--propagation-error-behavior", "panic"];
-    let redis = Server::stock(&primary.dir, &strict);
+    let named = ["--replica-announce-ip", "replica.invalid"];
+    let redis = Server::stock(&primary.dir, &[&strict[..], &named].concat());
     let valkey = Server::valkey(&primary.dir, &strict);
     let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", primary.port, primary.bus_port);
     let replicate = format!("CLUSTER REPLICATE {}", primary.id());
@@ -86,6 +87,8 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
         assert_eq!(stock.ask(&meet), "OK");
         until("it follows", || (stock.ask(&replicate) == "OK").then_some(()));
         wait_online(primary, stock);
+        let line = format!("port={},", stock.port);
+        until("it is a member", || primary.ask("HOLDFAST REPLICAS").contains(&line).then_some(()));
     }
     wait_known_as_replica(&cluster.nodes, primary);
     for (from, to) in [(0, 2), (2, 0)] {
