@@ -116,6 +116,19 @@ pub(super) fn is_resharded_by_hand(member: &Member<'_>) -> bool {
     idle_ms.is_some_and(|idle_ms| idle_ms < ABANDONED_MS)
 }
 
+/// Why a planned switchover of this primary must wait. Replicas do not get marks, so the successor
+/// of a source would report moved keys as absent. The successor of a target only refuses them for
+/// a moment, so a target is not held when the repair may need its update. Fencing overrides both.
+pub(super) fn holds_switchover(context: &Context<'_>, primary: &Member<'_>) -> Option<String> {
+    let open = primary.state.open_slots.as_ref().filter(|_| !context.is_fenced(primary.pod))?;
+    let may_need_update = context.topology.members.values().any(|member| {
+        let open = member.state.open_slots.as_ref();
+        open.map_or(member.state.role == NodeRole::Primary, |open| !open.move_error.is_empty())
+    });
+    let is_held = !open.migrating.is_empty() || !open.importing.is_empty() && !may_need_update;
+    is_held.then(|| format!("{} hands over when its open slots are repaired", primary.pod.name))
+}
+
 impl Guards {
     fn new(context: &Context<'_>) -> Self {
         let (observed, members) = (context.observed, || context.topology.members.values());

@@ -8,7 +8,7 @@
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, slots};
+use super::{Context, Plan, open_slots, slots};
 use crate::resources::shard_name;
 
 pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
@@ -123,6 +123,9 @@ fn what_keeps_from_shrinking(
         if leader.slots.is_empty() {
             let message = "the primary is in a pod that goes, and hands over once it has slots";
             return Some((WaitingFor::Rebalance, message.to_owned()));
+        }
+        if let Some(message) = open_slots::holds_switchover(context, leader) {
+            return Some((WaitingFor::HandOver, message));
         }
         plan.steps.push(Step::Failover {
             on: heir.address(),

@@ -14,7 +14,7 @@ use holdfast_wire::state::BootState;
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, open_slots};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
 use crate::observed::{CertificateFact, PodFact};
 use crate::resources::shard_name;
@@ -204,6 +204,10 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
             context.revision
         );
         plan.wait(WaitingFor::Approval, &shard_name(&context.cluster.name, shard), message);
+        return false;
+    }
+    if let Some(message) = open_slots::holds_switchover(context, leader) {
+        plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
         return false;
     }
     if leader.is_empty() {

@@ -7,7 +7,7 @@
 
 use super::step::{FailoverMode, Step};
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, open_slots};
 use crate::api::{ANNOTATION_CHOSEN, ANNOTATION_FAILOVER};
 use crate::resources::parse_pod_name;
 
@@ -37,6 +37,10 @@ pub(super) fn wished_primary(context: &Context<'_>, plan: &mut Plan) {
     }
     let heir = member.filter(|member| context.could_lead(member));
     let primary = heir.and_then(|heir| topology.members.get(&heir.primary_id?));
+    if let Some(why) = primary.and_then(|primary| open_slots::holds_switchover(context, primary)) {
+        plan.wait(WaitingFor::HandOver, wished, why);
+        return;
+    }
     match (heir, primary.filter(|primary| primary.is_serving_primary())) {
         (_, Some(primary)) if primary.slots.is_empty() => {
             let message = "it takes over once its shard has slots".to_owned();

@@ -121,3 +121,18 @@ fn any_commands_in_any_order_are_repaired_whatever_happens_meanwhile() {
         );
     }
 }
+
+#[test]
+fn an_update_does_not_fail_over_the_source_of_an_open_slot_while_its_repair_is_blocked() {
+    let mut world = filled();
+    RESHARD[..3].iter().for_each(|command| world.by_hand(command).unwrap());
+    let source = world.pods["cache-2-0"].node.unwrap();
+    world.move_error = "OOM";
+    world.spec["image"] = json!({"tag": "2"});
+    (0..150).for_each(|_| _ = pass(&mut world));
+    assert_eq!(world.nodes[&source].primary, None);
+    let plan = say(&plan_of(&mut world));
+    assert!(plan.contains("cache-2-0 hands over when its open slots are repaired"), "{plan}");
+    world.move_error = "";
+    assert_repaired(world, "the repair succeeds at last");
+}

@@ -105,6 +105,8 @@ pub(crate) struct World {
     pub(crate) memory: Memory,
     /// The nodes are of version 0.1.0, which does not report open slots.
     pub(crate) has_old_nodes: bool,
+    /// Why `HOLDFAST MOVEKEYS` fails; empty when it works.
+    pub(crate) move_error: &'static str,
     /// The nodes elect by themselves where they have a majority.
     pub(crate) elections: bool,
     pub(crate) machines: u16,
@@ -148,6 +150,7 @@ impl World {
             machines_gone: BTreeSet::new(),
             memory: Memory::default(),
             has_old_nodes: false,
+            move_error: "",
             elections: true,
             machines: 3,
             keeps_apart: false,

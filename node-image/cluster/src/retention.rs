@@ -29,8 +29,10 @@ impl Node {
         }
         let marked = self.migrating.iter().filter(|(_, to)| **to == claimer);
         let marked = marked.map(|(slot, _)| *slot).collect::<SlotSet>().intersection(lost);
-        let is_replaced =
-            claimer_shard == Some(self.shard) || own.is_empty() && *lost != copied.union(&marked);
+        // A failover takes the last slot too, but its winner is not known to be of another shard.
+        let may_be_successor = claimer_shard.is_none() || !self.health.ok;
+        let is_replaced = claimer_shard == Some(self.shard)
+            || may_be_successor && own.is_empty() && *lost != copied.union(&marked);
         if is_replaced {
             // What was retained a moment ago was as stale as the rest.
             return std::mem::take(&mut self.retained).difference(&own).union(lost);
@@ -39,6 +41,7 @@ impl Node {
         let current = if self.health.ok { lost } else { &marked };
         let retained = current.difference(&copied);
         self.retained = self.retained.union(&retained);
+        self.transit.misplaced = self.transit.misplaced.union(&retained);
         lost.difference(&retained)
     }
 }
@@ -79,6 +82,19 @@ mod tests {
         take_by_hand(&mut net);
         assert!(net.hosts[0].dropped.is_empty());
         assert!(net.node(0).transit.strays.is_empty());
+    }
+
+    #[test]
+    fn keys_are_retained_when_another_shard_takes_the_last_slot_by_hand() {
+        let mut net = managed(0);
+        take_by_hand(&mut net);
+        let rest = share(0, 3).difference(&first_ten());
+        for change in [SlotChange::Importing(net.id(0)), SlotChange::Node(net.id(1))] {
+            net.ok(1, ClusterCommand::SetSlots { slots: rest.clone(), change });
+        }
+        net.run_until("it has no slots", |net| !net.node(0).slots.has_slots(net.id(0)));
+        assert!(net.hosts[0].dropped.is_empty());
+        assert_eq!(net.node(0).transit.misplaced, share(0, 3));
     }
 
     #[test]

@@ -62,6 +62,9 @@ pub struct Transit {
     pub leaving: BTreeMap<NodeId, Leaving>,
     /// Slots of others of which this node has keys all the same.
     pub strays: SlotSet,
+    /// Slots of others whose keys a manual reshard has left here. After a restart, this tells them
+    /// from deleted keys that an old snapshot brings back.
+    pub misplaced: SlotSet,
     /// On a replica: who may claim which slots of its primary, by the primary's word. It is not on
     /// disk: a replica that starts must hear its primary before it may stand for election.
     pub promised: BTreeMap<NodeId, Leaving>,
@@ -84,6 +87,8 @@ pub enum TransitChange {
     Stray,
     /// There are none any more.
     Clean,
+    /// Exactly these slots have misplaced keys here.
+    Misplaced,
 }
 
 impl Transit {
@@ -111,6 +116,9 @@ impl Transit {
         if !self.strays.is_empty() {
             text += &format!(" strays {}", ranges_word(&self.strays));
         }
+        if !self.misplaced.is_empty() {
+            text += &format!(" misplaced {}", ranges_word(&self.misplaced));
+        }
         text
     }
 
@@ -119,6 +127,10 @@ impl Transit {
         const REASON: &str = "slots on their way make no sense";
         if name == "strays" {
             self.strays = read_ranges(value).ok_or(REASON)?;
+            return Ok(true);
+        }
+        if name == "misplaced" {
+            self.misplaced = read_ranges(value).ok_or(REASON)?;
             return Ok(true);
         }
         let Some(to) = name.strip_prefix("leaving:") else { return Ok(false) };
@@ -165,6 +177,7 @@ impl Node {
                 self.transit.strays = self.transit.strays.union(&slots.difference(&mine));
                 self.outcomes.begin_anew(slots);
             }
+            TransitChange::Misplaced => self.transit.misplaced.clone_from(slots),
             TransitChange::Clean => {
                 self.transit.strays = self.transit.strays.difference(slots);
             }

@@ -4,6 +4,7 @@
 //! locks a batch, the thread restores it on the target, the core deletes it. Two things differ.
 //! A key that the target has already is replaced, because the source serves every key that it
 //! still has. And a key is deleted here only when a replica of the target has it too.
+//! After a failed batch the target may have copies; those of keys deleted since are deleted there.
 //!
 //! Not known here: who marks the slots, and who reassigns them afterwards.
 
@@ -14,11 +15,12 @@ use std::time::Duration;
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Value;
-use holdfast_wire::slot::{Slot, SlotSet};
+use holdfast_wire::resp::request::encode_into;
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::job::{self, JobError, OWN_PATIENCE, Road};
 use super::peer::Peer;
-use super::{Batch, KeyOrder, Packed, keys, mover};
+use super::{KeyOrder, Packed, keys, mover};
 use crate::core::Core;
 
 /// A batch ends at this many keys or bytes. Writers of its keys wait for one round trip.
@@ -27,6 +29,14 @@ const BATCH_BYTES: usize = 1024 * 1024;
 
 /// How long a replica of the target may take to acknowledge a batch.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Keys that are locked until [`Request::Finish`].
+pub struct Batch {
+    lock: u64,
+    keys: Vec<Packed>,
+    /// Suspects that no longer exist here.
+    deleted: Vec<Vec<u8>>,
+}
 
 /// What the thread asks of the core.
 pub enum Request {
@@ -43,8 +53,8 @@ pub enum Request {
     Finish {
         /// Its lock.
         lock: u64,
-        /// Positions of the keys that the target has.
-        arrived: Vec<usize>,
+        /// The number of its keys. Even after a failure, the target may have any of them.
+        count: usize,
         /// They are replicated there, and can be deleted here.
         is_safe: bool,
     },
@@ -75,11 +85,12 @@ fn move_all(road: &Road, slots: &SlotSet, target: NodeId) -> Result<(), JobError
     let mut peer = job::connect(road, target, OWN_PATIENCE)?;
     peer.set_patience(OWN_PATIENCE);
     let take = |reply| KeyOrder::Drain(Request::Take { slots: slots.clone(), target, reply });
-    while let Some(Batch { lock, keys }) = road.ask_core(take)? {
-        let mut arrived = Vec::new();
-        let result = send(road, &mut peer, target, &keys, &mut arrived);
-        road.order(KeyOrder::Drain(Request::Finish { lock, arrived, is_safe: result.is_ok() }));
+    while let Some(Batch { lock, keys, deleted }) = road.ask_core(take)? {
+        let result = send(road, &mut peer, target, &keys, &deleted);
+        let count = keys.len() + deleted.len();
+        road.order(KeyOrder::Drain(Request::Finish { lock, count, is_safe: result.is_ok() }));
         result?;
+        road.shared.resharding.move_error.store(Arc::default());
     }
     Ok(())
 }
@@ -89,11 +100,12 @@ fn send(
     peer: &mut Peer,
     target: NodeId,
     keys: &[Packed],
-    arrived: &mut Vec<usize>,
+    deleted: &[Vec<u8>],
 ) -> Result<(), JobError> {
-    if let Some(reason) = mover::restore(peer, keys, true, arrived)? {
+    if let Some(reason) = mover::restore(peer, keys, true, &mut Vec::new())? {
         return Err(JobError::Refused { what: "restore a key on the target", reason });
     }
+    delete(peer, deleted)?;
     let routing = road.shared.bus.routing();
     if !routing.nodes.iter().any(|node| node.primary == Some(target) && !node.failed) {
         return Ok(());
@@ -105,6 +117,22 @@ fn send(
             reason: "no replica of the target has acknowledged them".to_owned(),
         }),
     }
+}
+
+fn delete(peer: &mut Peer, keys: &[Vec<u8>]) -> Result<(), JobError> {
+    let mut bytes = Vec::new();
+    for key in keys {
+        encode_into(&mut bytes, &["ASKING"]);
+        encode_into(&mut bytes, &[b"DEL".as_slice(), key]);
+    }
+    peer.send(&bytes)?;
+    for _ in 0..2 * keys.len() {
+        if let Value::Error(text) = peer.answer()? {
+            let reason = String::from_utf8_lossy(&text).into_owned();
+            return Err(JobError::Refused { what: "delete a key on the target", reason });
+        }
+    }
+    Ok(())
 }
 
 /// The core's part.
@@ -121,11 +149,11 @@ pub(super) fn on_request(core: &mut Core, request: Request) {
                 keys::finish(core, batch.lock, &[]);
             }
         }
-        Request::Finish { lock, arrived, is_safe } => {
+        Request::Finish { lock, count, is_safe } => {
             if !is_safe || is_paused {
                 core.migrations.locks.keep(lock);
             }
-            keys::finish(core, lock, &arrived);
+            keys::finish(core, lock, &(0..count).collect::<Vec<_>>());
         }
     }
 }
@@ -147,9 +175,19 @@ fn take(core: &mut Core, slots: &SlotSet, target: NodeId) -> Option<Batch> {
             }
         }
     }
-    if packed.is_empty() {
+    let (locks, store, now_ms) = (&core.migrations.locks, &mut core.store, core.now_ms);
+    let deleted = locks.suspects().filter(|key| {
+        let slot = key_slot(key);
+        slots.contains(slot)
+            && is_open(&slot)
+            && !locks.holds(0, key)
+            && !store.contains(0, key, now_ms)
+    });
+    let deleted: Vec<_> = deleted.take(BATCH_KEYS).map(<[u8]>::to_vec).collect();
+    if packed.is_empty() && deleted.is_empty() {
         return None;
     }
-    let lock = core.migrations.locks.lock(0, packed.iter().map(|one| one.key.clone()));
-    Some(Batch { lock, keys: packed })
+    let names = packed.iter().map(|one| &one.key).chain(&deleted).cloned();
+    let lock = core.migrations.locks.lock(0, names);
+    Some(Batch { lock, keys: packed, deleted })
 }

@@ -60,6 +60,11 @@ impl Locks {
         !self.suspects.is_empty() && self.suspects.contains(key)
     }
 
+    /// All suspects, also those that are deleted here.
+    pub(super) fn suspects(&self) -> impl Iterator<Item = &[u8]> {
+        self.suspects.iter().map(Vec::as_slice)
+    }
+
     /// This node is no primary any more: what it suspected means nothing now.
     pub fn forget_suspects(&mut self) {
         self.suspects.clear();

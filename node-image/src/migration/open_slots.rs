@@ -4,15 +4,16 @@
 //! Not known here: what the operator does about them (`docs/adr/0032`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use holdfast_cluster::SlotMap;
+use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::slot::{Slot, SlotSet};
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use holdfast_wire::state::{OpenSlots, SlotMark};
 
+use crate::bus::{Asker, ToBus};
 use crate::commands::CommandError;
 use crate::config::Name;
 use crate::core::Core;
@@ -58,6 +59,8 @@ pub(crate) struct LastReport {
     at_ms: u64,
     /// The routing under which there was nothing to report.
     clean_under: Option<Arc<SlotMap>>,
+    /// No stale keys from the disk are left: they were discarded, or a primary's stream has come.
+    is_load_checked: bool,
 }
 
 /// Publishes a new report when one is due.
@@ -69,15 +72,51 @@ pub(super) fn cron(core: &mut Core) {
     if is_starting || now_ms.saturating_sub(last.at_ms) < interval_ms {
         return;
     }
-    let report = if core.replication.is_replica() { OpenSlots::default() } else { report(core) };
+    let is_replica = core.replication.is_replica();
+    let was_load_checked = last.is_load_checked;
+    if !is_replica && is_managed(core) {
+        if !was_load_checked {
+            discard_stale_keys(core);
+        }
+        record_misplaced(core);
+    }
+    let is_load_checked = was_load_checked || !core.replication.is_stale();
+    let report = if is_replica { OpenSlots::default() } else { report(core) };
     let clean_under = report.is_empty().then(|| Arc::clone(&core.routing));
-    core.migrations.last_report = LastReport { at_ms: now_ms, clean_under };
+    core.migrations.last_report = LastReport { at_ms: now_ms, clean_under, is_load_checked };
     core.shared.resharding.report.store(Some(Arc::new(report)));
+}
+
+fn is_managed(core: &Core) -> bool {
+    !core.config.text(Name::HoldfastClusterId).is_empty()
+}
+
+/// A file that is older than a migration still has the keys that moved away, including those that
+/// the new owner has deleted since. Only keys that nodes.conf accounts for may be merged.
+fn discard_stale_keys(core: &mut Core) {
+    let routing = &core.routing;
+    let is_stale =
+        |slot: &Slot| routing.owner(*slot).is_some() && routing.importing_from(*slot).is_none();
+    let unrecorded = misplaced(core, &SlotSet::full()).difference(&routing.transit.misplaced);
+    let stale: SlotSet = unrecorded.iter().filter(is_stale).collect();
+    super::lost::lose(core, &stale);
+}
+
+/// Keeps nodes.conf up to date for [`discard_stale_keys`].
+fn record_misplaced(core: &mut Core) {
+    let slots = misplaced(core, &SlotSet::full());
+    if slots != core.routing.transit.misplaced {
+        let command = ClusterCommand::Transit { slots, change: TransitChange::Misplaced };
+        let asker = Asker::Thread(mpsc::channel().0);
+        core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
+    }
 }
 
 fn report(core: &Core) -> OpenSlots {
     let routing = &core.routing;
-    let has_keys = |slot: &Slot| core.store.slot_len(*slot) != 0;
+    // The target may still have a copy of a suspect that was deleted here.
+    let suspected: SlotSet = core.migrations.locks.suspects().map(key_slot).collect();
+    let has_keys = |slot: &Slot| core.store.slot_len(*slot) != 0 || suspected.contains(*slot);
     let drained = routing.migrating().map(|(slot, _)| slot).filter(|slot| !has_keys(slot));
     OpenSlots {
         migrating: by_peer(routing.migrating()),
@@ -98,8 +137,7 @@ fn misplaced(core: &Core, slots: &SlotSet) -> SlotSet {
 /// A slot migration begins by emptying its slots at the target. Where an operator will reunite
 /// misplaced keys with their slot, it must not.
 pub(super) fn refuse_misplaced(core: &Core, slots: &SlotSet) -> Result<(), CommandError> {
-    let is_managed = !core.config.text(Name::HoldfastClusterId).is_empty();
-    match misplaced(core, slots).iter().next().filter(|_| is_managed) {
+    match misplaced(core, slots).iter().next().filter(|_| is_managed(core)) {
         Some(slot) => Err(CommandError::text(format!(
             "ERR slot {slot} has keys here from a manual reshard; retry once the operator has \
              repaired it"

@@ -101,3 +101,53 @@ fn movekeys_empties_open_slots_under_writes() {
     stop.store(true, Relaxed);
     check(&cluster.ports(), &writer.join().unwrap());
 }
+
+#[test]
+fn after_a_crash_only_keys_that_a_manual_reshard_left_are_reported() {
+    let mut cluster = managed(0);
+    let (former, taker) = (&cluster.nodes[0], &cluster.nodes[1]);
+    // `b` is migrated after the snapshot; the slot of `f` is taken by hand.
+    for command in ["SET b 1", "SET f 1", "SAVE"] {
+        assert_eq!(former.ask(command), "OK");
+    }
+    migrate_slot(former, taker);
+    until("it has moved", || (taker.ask("DEL b") == "1").then_some(()));
+    assert_eq!(taker.ask(&format!("CLUSTER SETSLOT 3168 IMPORTING {}", former.id())), "OK");
+    assert_eq!(taker.ask(&format!("CLUSTER SETSLOT 3168 NODE {}", taker.id())), "OK");
+    until("nodes.conf has forgotten the migration", || {
+        let conf = std::fs::read_to_string(former.dir.join("nodes.conf")).ok()?;
+        (conf.contains("misplaced 3168-3168") && !conf.contains("strays")).then_some(())
+    });
+    cluster.nodes[0].kill();
+    cluster.nodes[0].restart();
+    let former = &cluster.nodes[0];
+    assert_eq!(until_reported(former, "it reports", |_| true).misplaced, [(3168, 3168)]);
+    until("the stale key is deleted", || {
+        (former.ask("CLUSTER COUNTKEYSINSLOT 3300") == "0").then_some(())
+    });
+}
+
+#[test]
+fn a_key_that_is_deleted_after_a_failed_batch_is_deleted_on_the_target() {
+    let cluster = managed(0);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let order = |node: &Server, words: String| {
+        assert_eq!(node.control().text(&format!("HOLDFAST {words} 3168 3300")), "OK");
+    };
+    assert_eq!(source.ask("SET b 1"), "OK");
+    assert_eq!(source.ask("SET f 1"), "OK");
+    // The target accepts `b` and refuses `f`.
+    assert_eq!(target.ask(&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())), "OK");
+    order(source, format!("SETSLOTS MIGRATING {}", target.id()));
+    order(source, format!("MOVEKEYS {}", target.id()));
+    until_reported(source, "the batch fails", |open| !open.move_error.is_empty());
+    assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3300"), "1");
+    assert_eq!(source.ask("DEL b"), "1");
+    order(target, format!("SETSLOTS IMPORTING {}", source.id()));
+    until("the slots are empty", || {
+        order(source, format!("MOVEKEYS {}", target.id()));
+        source.state().open_slots.filter(|open| open.drained == [(3168, 3300)])
+    });
+    assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3300"), "0");
+    assert_eq!(target.ask("CLUSTER COUNTKEYSINSLOT 3168"), "1");
+}

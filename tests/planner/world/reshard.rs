@@ -172,7 +172,7 @@ impl World {
             drained: drained.map(|slot| (slot.0, slot.0)).collect(),
             misplaced: node.keyed.difference(&node.slots).ranges(),
             manual_idle_ms: node.marks.manual_at_ms.map(|at_ms| (self.now_ms - at_ms) as u64),
-            move_error: String::new(),
+            move_error: if node.marks.migrating.is_empty() { "" } else { self.move_error }.into(),
         })
     }
 
@@ -199,6 +199,7 @@ impl World {
                 &[(!knows_owner, "node", from), (true, "importing", from)]
             }
             SlotRepair::Migrate { to } => &[(true, "migrating", to)],
+            SlotRepair::MoveKeys { .. } if !self.move_error.is_empty() => &[],
             SlotRepair::MoveKeys { to } => &[(self.nodes[&to].alive, "migrate", to)],
             SlotRepair::Take => &[(true, "node", id)],
             SlotRepair::Close => &[(true, "stable", id)],
