@@ -196,17 +196,23 @@ impl Client {
         (std::mem::take(&mut self.input), std::mem::take(&mut self.parser))
     }
 
-    /// Puts both back; requests have run up to `start`. What has come of a large argument takes
-    /// no more room than all of it will.
+    /// Puts both back; requests have run up to `start`. A request that is mostly one large argument
+    /// takes no more room than it will need.
     pub(crate) fn put_back(&mut self, input: Vec<u8>, start: usize, parser: Parser) {
         self.input = input;
         self.input_start = start;
         self.running_bytes = 0;
         self.taken_bytes = (0, 0);
         self.parser = parser;
-        if let Some(wanted) = self.parser.wanted().filter(|wanted| *wanted > KEPT_INPUT_BYTES) {
+        if let Some(wanted) = self.large_argument_end() {
             self.input.shrink_to(self.input_start + wanted);
         }
+    }
+
+    /// Where the incomplete argument ends in its request, if it is large and makes up most of it.
+    fn large_argument_end(&self) -> Option<usize> {
+        let passed = self.parser.passed_bytes();
+        self.parser.wanted().filter(|wanted| passed > 0 && passed <= wanted / 2)
     }
 
     /// Room of the reply buffer, also while a request runs.
@@ -221,19 +227,21 @@ impl Client {
     }
 
     /// Makes room in `input` for so many bytes more. The first room is enough for most requests;
-    /// then it doubles. For an argument that makes up most of its request it grows in steps of
-    /// four times what has come, the last of which fits: each step is a copy.
+    /// then it doubles. Where the length of the request is known or can be estimated, it grows in
+    /// steps of four times what has come, the last of which fits: each step is a copy.
     pub(crate) fn make_input_room(&mut self, count: usize) {
         let needed = self.input.len() + count;
         if needed <= self.input.capacity() {
             return;
         }
-        let passed = self.parser.passed_bytes();
-        let wanted = self.parser.wanted().filter(|wanted| passed > 0 && passed <= wanted / 2);
         // The read that completes the argument often brings more: options, or the next request.
-        let end = wanted.map(|wanted| self.input_start + wanted + (wanted / 16).min(64 * 1024));
+        let known = self.large_argument_end().map(|end| end + (end / 16).min(64 * 1024));
+        let estimated = || self.parser.estimated_len().map(|len| len.saturating_add(len / 8));
+        let end = known.or_else(estimated).map(|end| end.saturating_add(self.input_start));
+        // Growth stays geometric when an estimate is too low again and again.
+        let least = if known.is_some() { needed } else { needed + needed / 8 };
         let steps = std::iter::successors(end, |room| Some(room / 4));
-        let room = steps.take_while(|room| *room >= needed).last().unwrap_or(2 * needed);
+        let room = steps.take_while(|room| *room >= least).last().unwrap_or(2 * needed);
         self.input.reserve_exact(room.max(INPUT_BYTES_MIN) - self.input.len());
     }
 

@@ -210,6 +210,8 @@ pub struct Client {
     pub held_back: bool,
     /// More lies in its socket than there is room for while it waits.
     pub left_unread: bool,
+    /// Its last batch ended before its input did, and it is queued to resume.
+    pub has_backlog: bool,
     /// Sends nothing more, and waits for the replies.
     pub half_closed: bool,
     /// Its output may say that writes are safe, and waits since an earlier turn (owner: leave).
@@ -278,6 +280,7 @@ impl Client {
             close_now: false,
             held_back: false,
             left_unread: false,
+            has_backlog: false,
             half_closed: false,
             speaks_of_writes: false,
             flush_queued: false,

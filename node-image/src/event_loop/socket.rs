@@ -34,6 +34,9 @@ impl EventLoop {
     /// Reads what has come and runs the requests in it. `ends` when the other side is known to send
     /// nothing more: its end is then behind the bytes, and no other event will tell of it.
     pub(super) fn read_client(&mut self, core: &mut Core, id: ClientId, ends: bool) {
+        if defers_read(core, id) {
+            return;
+        }
         let Some((read, drained)) = take_what_came(core, id, &mut self.scratch, ends) else {
             return;
         };
@@ -153,6 +156,16 @@ pub(super) fn resume(core: &mut Core, id: ClientId) {
     execute::go_on(core, id);
     check_input_size(core, id);
     core.count_client(id);
+}
+
+/// A deep pipeline stays in the socket while requests that were read earlier can still run;
+/// [`resume`] queues the read again. A client that is blocked, paused or does not read its replies
+/// has no such requests, so it can always finish sending.
+fn defers_read(core: &mut Core, id: ClientId) -> bool {
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    let defers = client.has_backlog && client.kind == ClientKind::Normal;
+    client.left_unread |= defers;
+    defers
 }
 
 /// Takes what has come out of the socket: how many bytes that were, and whether there is more. Who
@@ -330,6 +343,41 @@ mod tests {
         core.to_read.clear();
         read_beside_script(&mut core, id, &mut scratch);
         assert!(core.to_read.is_empty());
+    }
+
+    #[test]
+    fn a_pipeline_is_read_further_only_when_its_earlier_requests_have_run() {
+        let mut core = core();
+        let (id, mut other) = connect(&mut core);
+        other.write_all(&request::encode(&["PING"]).repeat(2500)).unwrap();
+        read_beside_script(&mut core, id, &mut vec![0; 64 * 1024]);
+        for _ in 0..2 {
+            assert!(defers_read(&mut core, id));
+            assert_eq!(std::mem::take(&mut core.to_resume), [id]);
+            resume(&mut core, id);
+            assert!(std::mem::take(&mut core.to_read).contains(&id));
+        }
+        assert!(!defers_read(&mut core, id));
+        assert_eq!(core.clients.get(id).unwrap().output.len(), 2500 * b"+PONG\r\n".len());
+    }
+
+    #[test]
+    fn the_buffer_for_a_request_of_many_arguments_is_resized_a_few_times() {
+        let mut core = core();
+        let (id, mut other) = connect(&mut core);
+        let key = "k".repeat(1000);
+        let bytes = request::encode(&[vec!["EXISTS"], vec![key.as_str(); 1000]].concat());
+        let (mut scratch, mut capacities) = (vec![0; 64 * 1024], Vec::new());
+        for chunk in bytes.chunks(10_000) {
+            other.write_all(chunk).unwrap();
+            read_beside_script(&mut core, id, &mut scratch);
+            let input = &core.clients.get(id).unwrap().input;
+            assert!(input.capacity() <= 5 * input.len().max(10_000));
+            capacities.push(input.capacity());
+        }
+        capacities.dedup();
+        assert!(capacities.len() <= 8, "{capacities:?}");
+        assert_eq!(core.clients.get(id).unwrap().output.len(), b":0\r\n".len());
     }
 
     /// The story: a megabyte was read from a stranger before its bound was looked at, and kept

@@ -22,7 +22,11 @@ const BATCH_REPLY_BYTES_MAX: usize = 1024 * 1024;
 /// that sends nothing more ends with the last of its replies, unless it would have to wait for
 /// others to get further ones.
 pub(crate) fn go_on(core: &mut Core, id: ClientId) {
-    if run_input(core, id) {
+    let has_backlog = run_input(core, id);
+    if let Some(client) = core.clients.get_mut(id) {
+        client.has_backlog = has_backlog;
+    }
+    if has_backlog {
         core.to_resume.push(id);
         return;
     }

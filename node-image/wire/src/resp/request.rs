@@ -113,6 +113,15 @@ impl Parser {
         self.bulk_len.map(|len| self.understood + len + 2)
     }
 
+    /// The length of an incomplete request of many arguments, if the missing ones are like those
+    /// that have come. It depends on a count that the peer wrote, so it can be arbitrarily large.
+    pub fn estimated_len(&self) -> Option<usize> {
+        const SAMPLE_MIN: usize = 64;
+        let missing = self.missing.filter(|_| self.args.len() >= SAMPLE_MIN)?;
+        let rest = self.understood.div_ceil(self.args.len()).checked_mul(missing)?;
+        self.understood.checked_add(rest)
+    }
+
     /// What the places of arguments take of the heap.
     pub fn held_bytes(&self) -> usize {
         self.args.capacity() * size_of::<Range<usize>>()
