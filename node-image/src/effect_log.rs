@@ -254,6 +254,7 @@ impl EffectLog {
         let several = unit.effects.len() > 1 && !unit.loose;
         let first_db = unit.effects.first().map_or(0, |effect| effect.db);
         if several {
+            self.reserve(unit);
             self.select(first_db);
             self.append(EntryKind::Bracket, first_db, None, b"*1\r\n$5\r\nMULTI\r\n");
         }
@@ -269,6 +270,17 @@ impl EffectLog {
         unit.effects.clear();
         unit.bytes.clear();
         unit.loose = false;
+    }
+
+    /// Grows in one step for a unit that is larger than the ring: each doubling would be a copy.
+    fn reserve(&mut self, unit: &Unit) {
+        // MULTI, EXEC and some SELECTs.
+        const FRAMING_BYTES: usize = 1024;
+        if unit.bytes.len() > self.ring.capacity().max(self.room_bytes()) {
+            self.make_room(unit.bytes.len());
+            self.ring.reserve(unit.bytes.len() + FRAMING_BYTES);
+        }
+        self.turn.reserve(unit.effects.len() + 3);
     }
 
     /// Appends bytes of the primary's stream as they came, so that offsets stay the same all along

@@ -103,7 +103,8 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         return Ok(Outcome::Done);
     }
     ctx.reply.array(multi.queued.len());
-    for (command, args) in &multi.queued {
+    // Each request is freed once it has run, so that later values and effects reuse its memory.
+    for (command, args) in multi.queued {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         run_queued(ctx, command, &args);
     }
