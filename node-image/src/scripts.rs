@@ -14,6 +14,7 @@
 //! Not known here: sockets.
 
 mod api;
+mod bulk;
 mod debugger;
 pub mod engine;
 mod host;

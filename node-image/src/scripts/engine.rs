@@ -21,6 +21,7 @@ use mlua::{
 };
 
 use super::api;
+use super::bulk;
 use super::debugger::Debugger;
 use super::host::{self, Host};
 use super::libraries;
@@ -47,9 +48,6 @@ const HELD_BYTES_MAX: usize = LUA_BYTES_MAX / 4;
 /// pace (it lets what it holds double) leaves of a small state.
 const RUNS_PER_COLLECTION: u32 = 50;
 const SMALL_STATE_BYTES: usize = 4 * 1024 * 1024;
-
-/// Arguments that come to no more than this are made without a guard around each of them.
-const SMALL_ARGUMENTS_BYTES: usize = 64 * 1024;
 
 /// How often a running script is looked at.
 pub const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -125,8 +123,6 @@ pub struct Engine {
     kept_bytes: Cell<usize>,
     /// Functions that were registered so far; the next one is kept under this number.
     registered: Cell<u64>,
-    /// Scripts can have Lua call them when it frees something.
-    has_finalizers: bool,
 }
 
 impl Engine {
@@ -160,6 +156,9 @@ impl Engine {
         lua.gc_collect()?;
         let watch = Rc::new(Watch::default());
         lua.set_app_data(Rc::clone(&watch));
+        if deprecated {
+            lua.set_app_data(bulk::HasFinalizers);
+        }
         set_hook(&lua, &watch, INSTRUCTIONS_PER_LOOK)?;
         Ok(Engine {
             watch,
@@ -170,7 +169,6 @@ impl Engine {
             runs: Cell::new(0),
             kept_bytes: Cell::new(0),
             registered: Cell::new(0),
-            has_finalizers: deprecated,
             lua,
         })
     }
@@ -254,18 +252,7 @@ impl Engine {
             self.lua.create_sequence_from(words.iter().map(|word| LuaString::wrap(*word)))
         };
         let bytes: usize = keys.iter().chain(argv).map(|word| word.len() + 64).sum();
-        // With a limit in force each value is made in a protected call of its own, which takes
-        // longer than making it. That is for errors, and there are none but the limit's, unless
-        // code of scripts runs within.
-        let is_guarded = bytes > SMALL_ARGUMENTS_BYTES || self.has_finalizers;
-        if !is_guarded {
-            self.lua.set_memory_limit(0)?;
-        }
-        let lists = list(keys).and_then(|keys| Ok((keys, list(argv)?)));
-        if !is_guarded {
-            self.lua.set_memory_limit(LUA_BYTES_MAX)?;
-        }
-        lists
+        bulk::create(&self.lua, bytes, || Ok((list(keys)?, list(argv)?)))
     }
 
     /// Calls a function, for which the host is there meanwhile; it is asked from `look_at` on.

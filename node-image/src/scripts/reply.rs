@@ -15,6 +15,7 @@
 use holdfast_wire::resp::ReplyBuf;
 use mlua::{Function, Lua, Table, Value};
 
+use super::bulk;
 use super::engine::LUA_BYTES_MAX;
 
 /// How deep a table may be nested in a reply.
@@ -33,7 +34,7 @@ const READ_DEPTH_MAX: usize = 64;
 
 /// The first reply in the bytes, which a command of ours has written.
 pub fn read(lua: &Lua, bytes: &[u8]) -> mlua::Result<Value> {
-    Reader { lua, rest: bytes }.value(READ_DEPTH_MAX)
+    bulk::decode(lua, bytes, || Reader { lua, rest: bytes }.value(READ_DEPTH_MAX))
 }
 
 struct Reader<'a> {
@@ -91,7 +92,7 @@ impl<'a> Reader<'a> {
             (b'$' | b'*', Err(_)) => Ok(Value::Boolean(false)),
             (b'$', Ok(count)) => Ok(Value::String(self.lua.create_string(self.bytes(count))?)),
             (b'*' | b'>', Ok(count)) => {
-                let table = self.lua.create_table()?;
+                let table = self.lua.create_table_with_capacity(count.min(self.rest.len()), 0)?;
                 for at in 1..=count {
                     table.raw_set(at, self.value(depth - 1)?)?;
                 }
@@ -257,10 +258,8 @@ impl Writer<'_> {
             self.reply.verbatim(word, &text.as_bytes());
             return Ok(None);
         }
-        let mut count = 0;
-        while !table.raw_get::<Value>(count + 1)?.is_nil() {
-            count += 1;
-        }
+        // Every value converts to a `bool`, and without a reference to it.
+        let count = table.sequence_values::<bool>().try_fold(0, |n, each| each.map(|_| n + 1))?;
         self.reply.array(count);
         Ok(Some(Open::Array { table, at: 0, count }))
     }

@@ -301,15 +301,17 @@ impl Writer<'_> {
 
     /// The highest index when the table is an array.
     fn array_len(&self, table: &Table) -> mlua::Result<Option<i64>> {
-        let (mut highest, mut count) = (0, 0);
-        for pair in table.pairs::<Value, Value>() {
-            match pair?.0 {
-                Value::Integer(at) if at > 0 => {
-                    highest = at.max(highest);
-                    count += 1;
-                }
-                _ => return Ok(None),
+        let (mut highest, mut count, mut is_array) = (0, 0, true);
+        table.for_each(|key: Value, _: bool| {
+            count += 1;
+            match key {
+                Value::Integer(at) if at > 0 => highest = at.max(highest),
+                _ => is_array = false,
             }
+            Ok(())
+        })?;
+        if !is_array {
+            return Ok(None);
         }
         let options = self.options;
         if options.sparse_ratio > 0

@@ -57,13 +57,14 @@ impl Writer<'_> {
 
     fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
         let (mut count, mut highest, mut is_array) = (0_usize, 0, true);
-        for pair in table.pairs::<Value, Value>() {
+        table.for_each(|key: Value, _: bool| {
             count += 1;
-            match pair?.0 {
+            match key {
                 Value::Integer(at) if at > 0 => highest = at.max(highest),
                 _ => is_array = false,
             }
-        }
+            Ok(())
+        })?;
         if is_array && usize::try_from(highest) == Ok(count) {
             write_count(&mut self.out, count, 0x90, 0xdc);
             for at in 1..=count {

@@ -6,6 +6,7 @@
 use mlua::{Lua, Value};
 
 use super::located;
+use crate::scripts::bulk;
 
 /// Reads a whole text.
 pub(super) fn read(
@@ -19,7 +20,7 @@ pub(super) fn read(
     }
     let mut reader = Reader { lua, text, at: 0, lenient_numbers, depth: 0, depth_max };
     let token = reader.token();
-    let value = reader.value(token)?;
+    let value = bulk::decode(lua, text, || reader.value(token))?;
     let token = reader.token();
     match token.kind {
         Kind::End => Ok(value),

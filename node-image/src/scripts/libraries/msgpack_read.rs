@@ -5,6 +5,7 @@
 use mlua::{Lua, MultiValue, Value};
 
 use super::{bytes, located, number};
+use crate::scripts::bulk;
 
 /// How deep values may be nested.
 const DEPTH_MAX: usize = 1000;
@@ -122,7 +123,7 @@ fn read(lua: &Lua, text: &[u8], limit: i64, offset: i64) -> mlua::Result<MultiVa
     let mut values = MultiValue::new();
     let mut count = 0;
     while !reader.rest.is_empty() && (all || count < limit) {
-        match reader.value(0) {
+        match bulk::decode(lua, reader.rest, || Ok(reader.value(0)))? {
             Ok(value) => values.push_back(value),
             Err(Failed::Ended) => return Err(located(lua, "Missing bytes in input.")),
             Err(Failed::Malformed) => return Err(located(lua, "Bad data format in input.")),
