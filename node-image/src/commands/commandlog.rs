@@ -9,6 +9,7 @@ use holdfast_store::number::parse_i64;
 use super::parse::is_word;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::command_log::Large;
+use crate::core::Core;
 use crate::latency::SlowCommand;
 
 const BASE: Command = Command {
@@ -78,10 +79,10 @@ fn kind_of(arg: &[u8]) -> Result<Option<Large>, CommandError> {
     ))
 }
 
-fn entries<'a>(ctx: &'a Ctx<'_>, kind: Option<Large>) -> &'a VecDeque<SlowCommand> {
+fn entries(core: &Core, kind: Option<Large>) -> &VecDeque<SlowCommand> {
     match kind {
-        None => ctx.core.latency.entries(),
-        Some(kind) => ctx.core.command_log.entries(kind),
+        None => core.latency.entries(),
+        Some(kind) => core.command_log.entries(kind),
     }
 }
 
@@ -94,9 +95,9 @@ fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         None => return Err(wrong),
     };
     let kind = kind_of(args[3])?;
-    let shown: Vec<SlowCommand> = entries(ctx, kind).iter().take(count).cloned().collect();
+    let shown = entries(ctx.core, kind).iter().take(count);
     ctx.reply.array(shown.len());
-    for entry in &shown {
+    for entry in shown {
         ctx.reply.array(6);
         ctx.reply.integer(entry.id as i64);
         ctx.reply.integer(entry.at_s);
@@ -112,7 +113,7 @@ fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// `COMMANDLOG LEN type`
 fn len(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let kind = kind_of(args[2])?;
-    let count = entries(ctx, kind).len();
+    let count = entries(ctx.core, kind).len();
     ctx.reply.integer(count as i64);
     Ok(Outcome::Done)
 }

@@ -270,11 +270,10 @@ impl SortedSet {
     pub fn remove_range(&mut self, start: usize, count: usize) {
         match &mut self.form {
             Form::Large(large) => {
-                for _ in 0..count {
-                    let Some(entry) = large.tree.range(start, start + 1).next() else { return };
-                    let name = Arc::clone(&entry.name);
-                    large.remove(&name);
+                for Entry { name, .. } in large.tree.range(start, start.saturating_add(count)) {
+                    large.members.remove(large.seed.hash(name), |kept| kept.name == *name);
                 }
+                large.tree.remove_range(start, count);
             }
             Form::Small(block) => block.remove(block.place(start), count),
         }

@@ -4,6 +4,8 @@
 //! the one key that had something.
 
 use holdfast_store::number::IntText;
+use holdfast_store::string::Text;
+use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{count, is_word, pop_many};
@@ -44,27 +46,34 @@ impl End {
     }
 }
 
-/// Members with their scores.
-type Taken = Vec<(Vec<u8>, f64)>;
-
-/// Takes at most `wanted` members from an end; `None` without a key. Says what happened to those
-/// who listen, not to replicas.
+/// Takes at most `wanted` members from an end and returns their number; `None` without a key.
+/// Replies with what `header` writes for that number, then each member and its score, as an array
+/// of two if `nested`. Says what happened to those who listen, not to replicas.
 pub(in crate::commands) fn take(
     ctx: &mut Ctx<'_>,
     key: &[u8],
-    end: End,
-    wanted: usize,
-) -> Result<Option<Taken>, CommandError> {
-    let taken = ctx.keys().change_sorted_set(key, Missing::Skip, |set, _| {
+    (end, wanted): (End, usize),
+    nested: bool,
+    header: impl FnOnce(&mut ReplyBuf, usize),
+) -> Result<Option<usize>, CommandError> {
+    let (mut keys, reply) = ctx.split();
+    let taken = keys.change_sorted_set(key, Missing::Skip, |set, _| {
         let count = wanted.min(set.len());
         let start = if end == End::Min { 0 } else { set.len() - count };
-        let mut taken: Taken =
-            set.range(start, count).map(|(member, score)| (member.to_vec(), score)).collect();
-        if end == End::Max {
-            taken.reverse();
+        header(reply, count);
+        let write = |(member, score): (Text<'_>, f64)| {
+            if nested {
+                reply.array(2);
+            }
+            reply.bulk(&member);
+            reply.double(score);
+        };
+        match end {
+            End::Min => set.range(start, count).for_each(write),
+            End::Max => set.range(start, count).rev().for_each(write),
         }
         set.remove_range(start, count);
-        taken
+        count
     })?;
     if taken.is_some() {
         ctx.touched(key);
@@ -86,20 +95,12 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> Ended {
         ctx.reply.array(0);
         return DONE;
     }
-    let Some(taken) = take(ctx, key, end, wanted.unwrap_or(1))? else {
-        ctx.reply.array(0);
-        return DONE;
-    };
-    ctx.effect_verbatim();
     // One pair is flat, even in RESP3, unless a count was given.
     let nested = ctx.reply.is_resp3() && wanted.is_some();
-    ctx.reply.array(if nested { taken.len() } else { taken.len() * 2 });
-    for (member, score) in &taken {
-        if nested {
-            ctx.reply.array(2);
-        }
-        ctx.reply.bulk(member);
-        ctx.reply.double(*score);
+    let header = |reply: &mut ReplyBuf, count| reply.array(if nested { count } else { count * 2 });
+    match take(ctx, key, (end, wanted.unwrap_or(1)), nested, header)? {
+        Some(_) => ctx.effect_verbatim(),
+        None => ctx.reply.array(0),
     }
     DONE
 }
@@ -131,21 +132,18 @@ impl<'a> PopMany<'a> {
     /// Takes from the first key that has a sorted set and writes the reply; false without any.
     pub(in crate::commands) fn run(&self, ctx: &mut Ctx<'_>) -> Result<bool, CommandError> {
         for key in self.keys {
-            let taken = match take(ctx, key, self.end, self.count) {
+            let header = |reply: &mut ReplyBuf, count| {
+                reply.array(2);
+                reply.bulk(key);
+                reply.array(count);
+            };
+            let taken = match take(ctx, key, (self.end, self.count), true, header) {
                 // BZMPOP goes on waiting for a key that turned into something else.
                 Err(_) if ctx.woken => continue,
                 result => result?,
             };
             let Some(taken) = taken else { continue };
-            ctx.effect(&[self.end.pop_name(), key, &IntText::new(taken.len() as i64)]);
-            ctx.reply.array(2);
-            ctx.reply.bulk(key);
-            ctx.reply.array(taken.len());
-            for (member, score) in &taken {
-                ctx.reply.array(2);
-                ctx.reply.bulk(member);
-                ctx.reply.double(*score);
-            }
+            ctx.effect(&[self.end.pop_name(), key, &IntText::new(taken as i64)]);
             return Ok(true);
         }
         Ok(false)

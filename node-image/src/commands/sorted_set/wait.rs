@@ -17,19 +17,19 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> Ended {
     };
     let deadline_ms = deadline_ms(timeout, ctx.now_ms)?;
     for key in keys {
-        let taken = match take(ctx, key, end, 1) {
+        let taken = take(ctx, key, (end, 1), false, |reply, _| {
+            reply.array(3);
+            reply.bulk(key);
+        });
+        let taken = match taken {
             // A key that turned into something else is one more to wait for.
             Err(_) if ctx.woken => continue,
             result => result?,
         };
-        let Some(taken) = taken else { continue };
-        ctx.effect(&[end.pop_name(), key]);
-        ctx.reply.array(3);
-        ctx.reply.bulk(key);
-        for (member, score) in &taken {
-            ctx.reply.bulk(member);
-            ctx.reply.double(*score);
+        if taken.is_none() {
+            continue;
         }
+        ctx.effect(&[end.pop_name(), key]);
         return Ok(Outcome::Done);
     }
     wait(keys, deadline_ms)

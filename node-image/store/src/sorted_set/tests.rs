@@ -109,6 +109,27 @@ fn ten_thousand_members_keep_their_places_as_they_come_and_go() {
 }
 
 #[test]
+fn ranges_are_removed_across_leaves_and_a_clone_keeps_them() {
+    let limits = limits(0);
+    let mut set = SortedSet::new();
+    for n in 0..6_000 {
+        set.set(&name(n * 7_919 % 6_000), 0.0, &limits);
+    }
+    let (clone, mut model) = (set.clone(), listed(&set));
+    let ranges =
+        [(0, 0), (7_000, 5), (63, 2), (0, 64), (5_000, usize::MAX), (1, 2_500), (9, 2_480)];
+    for (start, count) in ranges {
+        set.remove_range(start, count);
+        let end = start.saturating_add(count).min(model.len());
+        assert!(model.drain(start.min(end)..end).all(|(name, _)| set.score(&name).is_none()));
+        check(&set);
+        assert_eq!(listed(&set), model);
+    }
+    check(&clone);
+    assert_eq!(listed(&clone).len(), 6_000);
+}
+
+#[test]
 fn members_that_come_in_order_fill_their_leaves() {
     let limits = limits(0);
     let mut tree = Tree::default();

@@ -181,13 +181,31 @@ impl Node {
                 if !change(&mut child.node, bytes, |node, bytes| node.remove(key, bytes)) {
                     return false;
                 }
-                child.len -= 1;
-                if child.len == 0 {
-                    bytes.0 -= children.remove(at).node.own_bytes();
-                } else {
-                    join(children, at, bytes);
-                }
+                shorten(children, at, 1, bytes);
                 true
+            }
+        }
+    }
+
+    /// Removes at most `count` entries from a place on, all from one leaf.
+    fn remove_run(&mut self, mut place: usize, count: usize, bytes: &mut Tally) -> usize {
+        match self {
+            Self::Leaf(entries) => {
+                let end = place.saturating_add(count).min(entries.len());
+                entries.drain(place.min(end)..end).len()
+            }
+            Self::Inner(children) => {
+                for (at, child) in children.iter_mut().enumerate() {
+                    if place < child.len {
+                        let removed = change(&mut child.node, bytes, |node, bytes| {
+                            node.remove_run(place, count, bytes)
+                        });
+                        shorten(children, at, removed, bytes);
+                        return removed;
+                    }
+                    place -= child.len;
+                }
+                0
             }
         }
     }
@@ -234,6 +252,17 @@ impl Node {
                 freed
             }
         }
+    }
+}
+
+/// Accounts for entries that a child has lost: it is dropped if empty, and joined if sparse.
+fn shorten(children: &mut Vec<Child>, at: usize, removed: usize, bytes: &mut Tally) {
+    let Some(child) = children.get_mut(at) else { return };
+    child.len -= removed;
+    if child.len == 0 {
+        bytes.0 -= children.remove(at).node.own_bytes();
+    } else {
+        join(children, at, bytes);
     }
 }
 
@@ -304,6 +333,24 @@ impl Tree {
             return false;
         }
         self.len -= 1;
+        self.lower_root();
+        true
+    }
+
+    /// Removes at most `count` entries from a place on, with one descent for each leaf.
+    pub(super) fn remove_range(&mut self, start: usize, count: usize) {
+        let kept = self.len - count.min(self.len.saturating_sub(start));
+        while self.len > kept {
+            let count = self.len - kept;
+            self.len -= change(&mut self.root, &mut self.bytes, |root, bytes| {
+                root.remove_run(start, count, bytes)
+            });
+            self.lower_root();
+        }
+    }
+
+    /// Drops roots that have fewer than two children.
+    fn lower_root(&mut self) {
         while let Node::Inner(children) = &*self.root {
             match children.as_slice() {
                 [] => *self = Self::default(),
@@ -314,7 +361,6 @@ impl Tree {
                 _ => break,
             }
         }
-        true
     }
 
     /// How many entries come before the first for which `is_before` does not hold. Once it does
@@ -422,37 +468,4 @@ impl DoubleEndedIterator for Walk<'_> {
 }
 
 #[cfg(test)]
-impl Tree {
-    /// Checks what the head of this file promises.
-    pub(super) fn check(&self) {
-        fn bytes(node: &Node) -> usize {
-            let Node::Inner(children) = node else { return node.own_bytes() };
-            node.own_bytes() + children.iter().map(|child| bytes(&child.node)).sum::<usize>()
-        }
-        fn visit(node: &Node, depth: usize, leaves: &mut Vec<usize>) -> usize {
-            match node {
-                Node::Leaf(entries) => {
-                    assert!(entries.len() <= LEAF_MAX);
-                    leaves.push(depth);
-                    entries.len()
-                }
-                Node::Inner(children) => {
-                    assert!((1..=INNER_MAX).contains(&children.len()));
-                    let mut sum = 0;
-                    for child in children {
-                        assert!(child.len > 0);
-                        assert_eq!(visit(&child.node, depth + 1, leaves), child.len);
-                        sum += child.len;
-                    }
-                    sum
-                }
-            }
-        }
-        let mut leaves = Vec::new();
-        assert_eq!(visit(&self.root, 0, &mut leaves), self.len);
-        assert!(leaves.windows(2).all(|pair| pair[0] == pair[1]), "all leaves are equally deep");
-        let entries: Vec<&Entry> = self.range(0, self.len).collect();
-        assert!(entries.is_sorted_by(|l, r| l.is_below((r.score, &r.name))));
-        assert_eq!(self.bytes.0, bytes(&self.root));
-    }
-}
+mod check;
