@@ -17,6 +17,9 @@ pub use field::{FieldType, Overflow, Written};
 
 const WORD_BYTES: usize = 8;
 
+/// Words that are counted side by side.
+const LANES: usize = 32;
+
 /// How BITOP combines strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BitOp {
@@ -55,10 +58,38 @@ fn mask_of(at: u64) -> u8 {
 pub fn count(bytes: &[u8], first: u64, last: u64) -> u64 {
     let Some(Cut { head, middle, tail, .. }) = cut(bytes, first, last) else { return 0 };
     let (words, rest) = middle.as_chunks::<WORD_BYTES>();
-    let of_words: u64 =
-        words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
+    let (rows, words) = words.as_chunks::<LANES>();
+    let (blocks, rows) = rows.as_chunks::<8>();
+    let of_blocks = if blocks.is_empty() { 0 } else { count_blocks(blocks) };
+    let words = rows.as_flattened().iter().chain(words);
+    let of_words: u64 = words.map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
     let of_rest: u64 = rest.iter().map(|byte| u64::from(byte.count_ones())).sum();
-    of_words + of_rest + u64::from(head.count_ones()) + u64::from(tail.count_ones())
+    of_blocks + of_words + of_rest + u64::from(head.count_ones()) + u64::from(tail.count_ones())
+}
+
+/// Harley-Seal counting: carry-save adders reduce eight words to one population count, for which
+/// baseline x86-64 has no instruction. The lanes are independent, so the compiler vectorises them.
+#[allow(clippy::indexing_slicing, reason = "every row has `LANES` words")]
+fn count_blocks(blocks: &[[[[u8; WORD_BYTES]; LANES]; 8]]) -> u64 {
+    /// Adds two words to `sum`, bit by bit, and returns the carries.
+    fn add(sum: &mut u64, a: u64, b: u64) -> u64 {
+        let carries = (*sum & a) | ((*sum ^ a) & b);
+        *sum ^= a ^ b;
+        carries
+    }
+    let [mut ones, mut twos, mut fours] = [[0_u64; LANES]; 3];
+    let mut eights = 0;
+    for block in blocks {
+        for lane in 0..LANES {
+            let word = |row: usize| u64::from_ne_bytes(block[row][lane]);
+            let mut pair = |row: usize| add(&mut ones[lane], word(row), word(row + 1));
+            let low = add(&mut twos[lane], pair(0), pair(2));
+            let high = add(&mut twos[lane], pair(4), pair(6));
+            eights += u64::from(add(&mut fours[lane], low, high).count_ones());
+        }
+    }
+    let sum = |words: [u64; LANES]| words.iter().map(|w| u64::from(w.count_ones())).sum::<u64>();
+    8 * eights + 4 * sum(fours) + 2 * sum(twos) + sum(ones)
 }
 
 /// The first place from `first` to `last`, both looked at, where the bit is `wanted`.
@@ -205,6 +236,16 @@ mod tests {
                         }
                     }
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn long_ranges_are_counted_as_one_bit_at_a_time_would() {
+        for bytes in [noise(9_000, 6), vec![0xff; 9_000]] {
+            for (first, last) in [(0, 71_999), (3, 16_391), (3, 16_392), (77, 50_001)] {
+                let ones = (first..=last).filter(|at| get(&bytes, *at)).count();
+                assert_eq!(count(&bytes, first, last), ones as u64);
             }
         }
     }
