@@ -111,6 +111,11 @@ impl Unit {
         self.effects.push(Effect { db, slot, changes, loose: false, bytes });
     }
 
+    /// Makes room for effects of so many bytes, if there is memory for that.
+    pub fn reserve(&mut self, bytes: usize) {
+        let _ = self.bytes.try_reserve(bytes);
+    }
+
     /// How much is in it, for [`Unit::forget_since`].
     pub fn mark(&self) -> UnitMark {
         UnitMark { effects: self.effects.len(), loose: self.loose }

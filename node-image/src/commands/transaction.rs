@@ -3,9 +3,10 @@
 //! Requests are queued with the client; EXEC runs them one after the other as one unit of work,
 //! so that their effects enter the log as one transaction. Not known here: what they do.
 
+use holdfast_wire::resp::request::encoded_len;
 use holdfast_wire::slot::key_slot;
 
-use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
+use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, Outcome};
 use crate::clients::{ClientId, Multi};
 use crate::core::Core;
 use crate::execute::{self, Call};
@@ -103,6 +104,11 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         return Ok(Outcome::Done);
     }
     ctx.reply.array(multi.queued.len());
+    if ctx.origin == Origin::Client {
+        // In one step: the effects of a large transaction would be copied at each doubling.
+        let writes = multi.queued.iter().filter(|(command, _)| command.flags.has(Flags::WRITE));
+        ctx.core.unit.reserve(writes.map(|(_, args)| encoded_len(args)).sum());
+    }
     // Each request is freed once it has run, so that later values and effects reuse its memory.
     for (command, args) in multi.queued {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();

@@ -352,8 +352,12 @@ fn write_history(
     reply: &mut ReplyBuf,
 ) {
     let start = after.next().unwrap_or(StreamId::MAX);
-    let pending = group.consumer(consumer).map(|owner| owner.pending_from(start).take(count));
-    let ids: Vec<StreamId> = pending.into_iter().flatten().collect();
+    let mut ids = Vec::new();
+    if let Some(owner) = group.consumer(consumer) {
+        // Counted first: a long history would be copied at each doubling.
+        ids.reserve_exact(owner.pending_from(start).take(count).count());
+        ids.extend(owner.pending_from(start).take(count));
+    }
     reply.array(ids.len());
     for id in ids {
         match log.get(id) {
