@@ -290,6 +290,7 @@ impl Core {
             client.output.shrink();
         }
         self.log.trim();
+        self.unit.trim();
         self.count_clients();
     }
 

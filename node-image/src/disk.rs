@@ -17,13 +17,15 @@ pub mod lock;
 pub mod log_reader;
 pub mod snapshot;
 pub mod spool;
+mod start;
 pub mod status;
 pub mod thread;
 
-use std::io;
+pub(crate) use start::start_all;
+pub use start::{start, start_keeper};
+
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use crate::aof;
@@ -32,11 +34,7 @@ use crate::aof::set::{AofNames, AofSet};
 use crate::config::{Config, Name};
 use crate::core::Core;
 use crate::latency::Event;
-use crate::messages::{Outbox, ToBus, ToCore, mailbox};
 use crate::replication;
-use crate::shared::Shared;
-
-use keeper::ToKeeper;
 
 /// When appended bytes are made durable (`appendfsync`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -256,44 +254,6 @@ pub fn mark_path(config: &Config) -> PathBuf {
 /// Path of the highest fencing token, beside nodes.conf.
 pub fn fence_path(config: &Config) -> PathBuf {
     mark_path(config).with_file_name("fence-token")
-}
-
-/// Starts the keeper of nodes.conf, when this is a node of a cluster.
-pub fn start_keeper(shared: &Shared, bus: Outbox<ToBus>) -> io::Result<Outbox<ToKeeper>> {
-    let config = shared.config.load();
-    let (to_keeper, mailbox) = mailbox(None);
-    if config.cluster_enabled() {
-        let path = path_in_dir(&config, config.text(Name::ClusterConfigFile));
-        keeper::start(path, mailbox, bus, Arc::clone(&shared.stats.disk))?;
-    }
-    Ok(to_keeper)
-}
-
-/// Starts the disk thread, and the thread that measures free space.
-pub fn start(
-    shared: &Arc<Shared>,
-    (own, inbox): (Outbox<ToDisk>, Receiver<ToDisk>),
-    core: Outbox<ToCore>,
-    bus: Outbox<ToBus>,
-    keeper: Outbox<ToKeeper>,
-) -> io::Result<()> {
-    status::start(shared)?;
-    let config = shared.config.load_full();
-    let setup = thread::Setup {
-        mark: mark_path(&config),
-        fence: fence_path(&config),
-        core,
-        bus,
-        keeper,
-        own,
-        background: thread::start_background(Arc::clone(&config))?,
-        waiting_bytes: Arc::clone(&shared.stats.aof_waiting_bytes),
-    };
-    let run = move || {
-        crate::processors::bind(&config, Name::BioCpulist);
-        thread::run(setup, &inbox);
-    };
-    std::thread::Builder::new().name("disk".into()).spawn(run).map(drop)
 }
 
 /// The core's ear for disk thread and encoders.

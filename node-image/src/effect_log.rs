@@ -116,6 +116,13 @@ impl Unit {
         let _ = self.bytes.try_reserve(bytes);
     }
 
+    /// Frees the room that a large write has left, which `maxmemory` does not count.
+    pub(crate) fn trim(&mut self) {
+        const KEPT_BYTES: usize = 64 * 1024;
+        self.bytes.shrink_to(KEPT_BYTES);
+        self.effects.shrink_to(KEPT_BYTES / size_of::<Effect>());
+    }
+
     /// How much is in it, for [`Unit::forget_since`].
     pub fn mark(&self) -> UnitMark {
         UnitMark { effects: self.effects.len(), loose: self.loose }
@@ -577,5 +584,15 @@ mod tests {
         log.release(5);
         log.release(3);
         assert_eq!(log.released(), 5);
+    }
+
+    #[test]
+    fn a_unit_gives_back_the_room_of_a_large_write_and_keeps_its_effects() {
+        let mut unit = Unit::default();
+        unit.reserve(10 << 20);
+        unit.push(0, None, &["DEL", "k"]);
+        unit.trim();
+        assert!(unit.bytes.capacity() <= 64 * 1024);
+        assert_eq!(unit.bytes, b"*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n");
     }
 }

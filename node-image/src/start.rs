@@ -158,11 +158,8 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     })?;
     let bus_parts = bus::open(&config)?;
     let to_bus = bus_parts.outbox();
-    let to_keeper =
-        disk::start_keeper(&shared, to_bus.clone()).map_err(system("start a thread"))?;
-    let keeper = to_keeper.clone();
-    disk::start(&shared, (to_disk.clone(), disk_mailbox), to_core.clone(), to_bus.clone(), keeper)
-        .map_err(system("start the disk thread"))?;
+    let to_keeper = disk::start_all(&shared, (to_disk.clone(), disk_mailbox), &to_core, &to_bus)
+        .map_err(system("start the disk threads"))?;
     watch_signals(to_core.clone(), Arc::clone(&shared))?;
     let mut core = Core::new(Parts {
         shared: Arc::clone(&shared),

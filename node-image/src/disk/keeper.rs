@@ -76,6 +76,15 @@ pub fn start(
     nodes_conf: PathBuf,
     mailbox: Receiver<ToKeeper>,
     bus: Outbox<ToBus>,
+) -> io::Result<()> {
+    start_with(nodes_conf, mailbox, bus, Arc::default())
+}
+
+/// The same, with the status that its faults are reported to.
+pub(super) fn start_with(
+    nodes_conf: PathBuf,
+    mailbox: Receiver<ToKeeper>,
+    bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
 ) -> io::Result<()> {
     let keeper = Keeper {
@@ -274,7 +283,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let (keeper, inbox) = mailbox(None);
             let (bus, answers) = mailbox(None);
-            start(dir.path().join("nodes.conf"), inbox, bus, Arc::default()).unwrap();
+            start(dir.path().join("nodes.conf"), inbox, bus).unwrap();
             Self { dir, keeper, answers }
         }
 

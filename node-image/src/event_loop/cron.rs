@@ -137,6 +137,7 @@ fn publish(core: &mut Core) {
     };
     core.observed.rates.look(core.now_ms, totals);
     core.log.trim();
+    core.unit.trim();
     core.measure_memory();
 }
 

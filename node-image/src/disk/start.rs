@@ -1,0 +1,95 @@
+//! Starts the disk thread and the writer of nodes.conf.
+//!
+//! Not known here: what they write.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+use super::keeper::{self, ToKeeper};
+use super::status::{self, DiskStatus};
+use super::{ToDisk, fence_path, mark_path, path_in_dir, thread};
+use crate::config::{Config, Name};
+use crate::messages::{Outbox, ToBus, ToCore, mailbox};
+use crate::shared::Shared;
+use crate::stats::Gauge;
+
+/// Starts both, and the thread that measures free space. Returns the way to the writer.
+pub(crate) fn start_all(
+    shared: &Arc<Shared>,
+    mailbox: (Outbox<ToDisk>, Receiver<ToDisk>),
+    core: &Outbox<ToCore>,
+    bus: &Outbox<ToBus>,
+) -> io::Result<Outbox<ToKeeper>> {
+    let config = shared.config.load_full();
+    let keeper = start_keeper_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
+    status::start(shared)?;
+    let waiting_bytes = Arc::clone(&shared.stats.aof_waiting_bytes);
+    start_with(&config, mailbox, core.clone(), bus.clone(), keeper.clone(), waiting_bytes)?;
+    Ok(keeper)
+}
+
+/// Starts the writer of nodes.conf, when this is a node of a cluster.
+pub fn start_keeper(config: &Config, bus: Outbox<ToBus>) -> io::Result<Outbox<ToKeeper>> {
+    start_keeper_with(config, bus, Arc::default())
+}
+
+/// The same, with the status that its faults are reported to.
+fn start_keeper_with(
+    config: &Config,
+    bus: Outbox<ToBus>,
+    status: Arc<DiskStatus>,
+) -> io::Result<Outbox<ToKeeper>> {
+    let (to_keeper, mailbox) = mailbox(None);
+    if config.cluster_enabled() {
+        let path = path_in_dir(config, config.text(Name::ClusterConfigFile));
+        keeper::start_with(path, mailbox, bus, status)?;
+    }
+    Ok(to_keeper)
+}
+
+/// Starts the disk thread. It also sends messages to itself, so another thread forwards `requests`.
+pub fn start(
+    config: &Arc<Config>,
+    requests: Receiver<ToDisk>,
+    core: Outbox<ToCore>,
+    bus: Outbox<ToBus>,
+    keeper: Outbox<ToKeeper>,
+    waiting_bytes: Arc<Gauge>,
+) -> io::Result<()> {
+    let (own, inbox) = mailbox(None);
+    start_with(config, (own.clone(), inbox), core, bus, keeper, waiting_bytes)?;
+    let forward = move || {
+        for request in requests {
+            own.send(request);
+        }
+    };
+    std::thread::Builder::new().name("to-disk".into()).spawn(forward).map(drop)
+}
+
+/// Starts the disk thread on both ends of its mailbox.
+fn start_with(
+    config: &Arc<Config>,
+    (own, inbox): (Outbox<ToDisk>, Receiver<ToDisk>),
+    core: Outbox<ToCore>,
+    bus: Outbox<ToBus>,
+    keeper: Outbox<ToKeeper>,
+    waiting_bytes: Arc<Gauge>,
+) -> io::Result<()> {
+    let config = Arc::clone(config);
+    let setup = thread::Setup {
+        mark: mark_path(&config),
+        fence: fence_path(&config),
+        core,
+        bus,
+        keeper,
+        own,
+        background: thread::start_background(Arc::clone(&config))?,
+        waiting_bytes,
+    };
+    let run = move || {
+        crate::processors::bind(&config, Name::BioCpulist);
+        thread::run(setup, &inbox);
+    };
+    std::thread::Builder::new().name("disk".into()).spawn(run).map(drop)
+}
