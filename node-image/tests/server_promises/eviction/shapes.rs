@@ -164,6 +164,7 @@ fn assert_growth(shapes: &[(&str, Shape)], megabytes: u64, is_cluster: bool) {
         let limit = maxmemory.to_string();
         let node = Node::start(&["--maxmemory", &limit, "--cluster-enabled", mode, "--save", ""]);
         let mut client = node.client();
+        eventually("it has started", || client.ask("PING") == "PONG");
         if is_cluster {
             assert_eq!(client.ask("CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
             eventually("it serves", || client.ask("CLUSTER INFO").contains("cluster_state:ok"));
