@@ -13,7 +13,8 @@
 //!
 //! A container that has ended never runs again, so the kubelet's word about it does not grow old
 //! (`docs/adr/0005`). But a proof is of one life: where a next container of the same pod name runs
-//! and does not answer, the node may serve again, and nothing is proven of it.
+//! and does not answer, or members are connected to a later process, the node may serve again, and
+//! nothing is proven of it.
 //! Not known here: what is done about it.
 
 use holdfast_wire::id::NodeId;
@@ -50,7 +51,7 @@ pub(super) fn fate_of(heard: &Heard, topology: &Topology<'_>, observed: &Observe
     let remembered =
         observed.pods.iter().chain(&observed.departed).find(|pod| lived_in(pod, heard.id));
     if let Some(pod) = remembered {
-        return by_its_pod(pod, heard, observed);
+        return by_its_pod(pod, heard, topology, observed);
     }
     // The operator has never spoken with it: only the name that it announced leads to a pod.
     let unknown = Fate { evidence: None, proof: None, boot_id: heard.boot_id.clone(), for_ms: 0 };
@@ -66,14 +67,14 @@ pub(super) fn fate_of(heard: &Heard, topology: &Topology<'_>, observed: &Observe
             Fate { evidence, for_ms: answering_for_ms(pod), ..unknown }
         }
         Some(pod) if pod.container.running_id.is_empty() && pod.container.ended.is_some() => {
-            by_its_pod(pod, heard, observed)
+            by_its_pod(pod, heard, topology, observed)
         }
         // An operator that has died with the machine leaves no memory. That all know the node at
         // this pod's address tells the pod from an earlier one, which may run elsewhere.
         Some(pod)
             if machine_proof(pod, observed).is_some() && heard.addresses.iter().eq([&pod.ip]) =>
         {
-            by_its_pod(pod, heard, observed)
+            by_its_pod(pod, heard, topology, observed)
         }
         Some(pod) => Fate { for_ms: silent_for_ms(pod), ..unknown },
     }
@@ -97,7 +98,7 @@ fn answering_for_ms(pod: &PodFact) -> u64 {
     }
 }
 
-fn by_its_pod(pod: &PodFact, heard: &Heard, observed: &Observed) -> Fate {
+fn by_its_pod(pod: &PodFact, heard: &Heard, topology: &Topology<'_>, observed: &Observed) -> Fate {
     let is_departed = observed.departed.iter().any(|departed| departed.uid == pod.uid);
     let incarnation = pod.incarnation.as_ref().filter(|life| life.node_id == heard.id);
     let container_id =
@@ -113,8 +114,9 @@ fn by_its_pod(pod: &PodFact, heard: &Heard, observed: &Observed) -> Fate {
         (None, false) => None,
     };
     let boot_id = incarnation.map_or(&heard.boot_id, |life| &life.boot_id).clone();
+    let is_back = runs_again(heard, &boot_id, silent_for_ms(pod), topology);
     let proof = machine_proof(pod, observed)
-        .or_else(|| ended.map(container_proof))
+        .or_else(|| ended.filter(|_| !is_back).map(container_proof))
         .filter(|_| !may_live_anew(pod, observed))
         .or_else(|| outlived(pod, observed).filter(|_| is_departed));
     let evidence = evidence.or_else(|| proof.as_ref().map(|_| format!("{} is lost", pod.machine)));
@@ -156,6 +158,16 @@ fn may_live_anew(pod: &PodFact, observed: &Observed) -> bool {
             && !now.container.running_id.is_empty()
             && machine_proof(now, observed).is_none()
     })
+}
+
+/// Members are connected to a later process of the node. The kubelet can report a new pod's
+/// container and address seconds after its process has begun to serve.
+fn runs_again(heard: &Heard, boot_id: &str, silent_ms: u64, topology: &Topology<'_>) -> bool {
+    let is_other_process = !heard.boot_id.is_empty() && heard.boot_id != boot_id;
+    // The link of a replica that is older than the silence may be a dead one.
+    let mut replicas = topology.replicas_of(heard.id);
+    heard.connected && is_other_process
+        || replicas.any(|replica| replica.state.link_up && replica.for_ms < silent_ms)
 }
 
 /// Without volumes, that another node has long been living where one that is heard of lived. Its

@@ -365,3 +365,33 @@ fn client_buffers_are_bounded_wherever_there_is_a_maxmemory() {
     let bounds: [Vec<String>; 3] = [limited(1), own, json!({"shards": 1})].map(bounds);
     assert_eq!(bounds, [vec!["10%"], vec!["\"0\""], vec![]]);
 }
+
+/// The kubelet reported the primary's new pod late. Its replica was ordered to take over on the
+/// proof that the former process had ended, while the new one acknowledged writes.
+#[test]
+fn no_takeover_from_a_primary_whose_new_process_only_its_replica_has_reached() {
+    let mut world = Watched::new(json!({"shards": 1, "storage": {"size": "1Gi"}})).world;
+    let before = world.observe();
+    for (link_up, replica_ms, boot_id, takes_over) in [
+        (true, 100, "", false),
+        (false, 60_000, "new", false),
+        (true, 60_000, "", true),
+        (false, 100, "", true),
+    ] {
+        let mut observed = before.clone();
+        let mut former = observed.pods[0].clone();
+        let id = std::mem::take(&mut former.container.running_id);
+        former.container.ended = Some(EndedContainer { id, finished_at_ms: 0 });
+        former.view = NodeView::Silent { for_ms: 5000 };
+        observed.departed = vec![former];
+        let new = &mut observed.pods[0];
+        (new.uid, new.view, new.incarnation) = ("new".into(), NodeView::NotAsked, None);
+        new.container = ContainerFact::default();
+        let NodeView::Answered { state, for_ms } = &mut observed.pods[1].view else { panic!() };
+        (state.link_up, *for_ms) = (link_up, replica_ms);
+        (state.peers[0].boot_id, state.peers[0].connected) = (boot_id.into(), !boot_id.is_empty());
+        let steps = plan(&world.cluster(), &observed).steps;
+        let is_ordered = steps.iter().any(|step| matches!(step, Step::Failover { .. }));
+        assert_eq!(is_ordered, takes_over, "{link_up} {replica_ms} {boot_id}");
+    }
+}
