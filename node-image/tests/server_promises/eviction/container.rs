@@ -33,7 +33,12 @@ fn a_cache_whose_values_change_their_size_stays_within_the_limit() {
     let node = limited("allkeys-random");
     let mut client = node.client();
     write(&mut client, STRINGS_100_KB, 600);
-    write(&mut client, STREAMS_WITH_GROUP, 25_000);
+    // In a transaction, so that no stream is evicted between its commands.
+    write(
+        &mut client,
+        |n, random| format!("MULTI; {}; EXEC", STREAMS_WITH_GROUP(n, random)),
+        25_000,
+    );
     assert_within_limit(&node, "small values replace large ones");
     write(&mut client, STRINGS_100_KB, 1000);
     assert_within_limit(&node, "large values replace small ones");
