@@ -123,12 +123,16 @@ impl<'a> ScanOptions<'a> {
 
 /// The reply of SCAN and its sisters.
 pub(in crate::commands) fn write_scan(reply: &mut ReplyBuf, cursor: u64, found: &[Vec<u8>]) {
-    reply.array(2);
-    reply.bulk(cursor.to_string().as_bytes());
-    reply.array(found.len());
+    write_head(reply, cursor, found.len());
     for entry in found {
         reply.bulk(entry);
     }
+}
+
+fn write_head(reply: &mut ReplyBuf, cursor: u64, count: usize) {
+    reply.array(2);
+    reply.bulk(cursor.to_string().as_bytes());
+    reply.array(count);
 }
 
 /// Shows one bucket of keys at a cursor: what fits is found, what is over is told apart. Gives the
@@ -157,18 +161,32 @@ pub(in crate::commands) fn look_at_keys(
 
 /// `SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]`
 pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
-    let cursor = ScanOptions::parse_cursor(args[1])?;
+    let mut cursor = ScanOptions::parse_cursor(args[1])?;
     let options = ScanOptions::parse(args, 2, true)?;
     let mut expired: Vec<Vec<u8>> = Vec::new();
     let slot = options.slot().filter(|_| ctx.core.is_cluster());
-    let (cursor, found) = options.walk(cursor, 1, |cursor, found| {
-        look_at_keys(ctx, (slot, cursor), &options, found, &mut expired)
-    });
+    // One buffer for all names: an allocation for each takes several times the reply's size.
+    let (mut bucket, mut names, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..options.steps() {
+        cursor = look_at_keys(ctx, (slot, cursor), &options, &mut bucket, &mut expired);
+        for key in bucket.drain(..) {
+            names.extend(key);
+            ends.push(names.len());
+        }
+        if cursor == 0 || ends.len() >= options.count {
+            break;
+        }
+    }
     // Looking at them removes those whose time has come, where this node may.
     for key in &expired {
         ctx.keys().contains(key);
     }
-    write_scan(ctx.reply, cursor, &found);
+    write_head(ctx.reply, cursor, ends.len());
+    let mut start = 0;
+    for end in ends {
+        ctx.reply.bulk(&names[start..end]);
+        start = end;
+    }
     DONE
 }
 
