@@ -82,7 +82,8 @@ fn move_under_writes(push: &'static [&'static str]) {
     let stop = Arc::new(AtomicBool::new(false));
     let writers = writer(push, ports.clone(), Arc::clone(&stop));
     until("there are lists to move", || {
-        (cluster.nodes[0].ask("DBSIZE").parse::<usize>().unwrap() > 50).then_some(())
+        let sizes = cluster.nodes.iter().map(|node| node.ask("DBSIZE").parse::<usize>().unwrap());
+        (sizes.sum::<usize>() == LISTS).then_some(())
     });
     let target = cluster.nodes[2].id();
     let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {target}");
