@@ -1,5 +1,5 @@
 # Alerts for Prometheus. The chart puts them into a PrometheusRule (metrics.alerts.enabled); without
-# the Prometheus operator, give this file to Prometheus as it is. Each has a test in tests/alerts.
+# the Prometheus operator, give this file to Prometheus as it is. Each has a test in tests/operator/alerts.
 groups:
   - name: holdfast
     rules:

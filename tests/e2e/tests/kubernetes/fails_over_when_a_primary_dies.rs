@@ -1,0 +1,70 @@
+//! Promise: a killed primary's shard takes writes again within seconds, and nothing is lost that
+//! was acknowledged more than a second before the kill. With one and two shards too, where nodes
+//! alone cannot elect.
+
+use std::time::Duration;
+
+use holdfast_e2e::redis_nodes::primary;
+use holdfast_e2e::strike::strike;
+use holdfast_e2e::{Load, Pod, World, summary};
+
+#[test]
+fn three_shards_fail_over_ten_times() {
+    kill_primaries("failover3", 3, 10);
+}
+
+#[test]
+fn one_shard_fails_over_five_times() {
+    kill_primaries("failover1", 1, 5);
+}
+
+#[test]
+fn two_shards_fail_over_five_times() {
+    kill_primaries("failover2", 2, 5);
+}
+
+/// Kills by turns the processes of the pod (the kubelet restarts them in place, empty) and the
+/// pod itself without grace. With fewer than three shards also in the ordinary way: there nodes
+/// alone elect nobody, and the primary that is asked to end must hand over.
+fn kill_primaries(promise: &str, shards: u16, times: u32) {
+    let Some(world) = World::new(promise) else { return };
+    // Nobody else moves the primaries while their deaths are timed.
+    world.create("cache", &format!("shards: {shards}\nfailover: {{failback: Never}}"));
+    let password = world.password("cache");
+    let mut gaps = Vec::new();
+    for round in 0..times {
+        let harm = |victim: &Pod| {
+            if round % 2 == 0 {
+                world.kill(&victim.name);
+            } else {
+                let is_forced = shards >= 3 || round % 4 == 1;
+                let force: &[&str] = if is_forced { &["--grace-period=0", "--force"] } else { &[] };
+                world.kubectl(&[&["delete", "pod", &victim.name], force].concat());
+            }
+        };
+        gaps.push(strike(&world, round, harm, |_| ()).longest_gap());
+    }
+    println!("{promise}: unavailability of the shard, {}", summary(&gaps));
+    if shards >= 3 {
+        spread_again(&world, &password, shards);
+    }
+    world.end();
+}
+
+/// Failovers leave one machine with most of the primaries; they part again while clients write.
+fn spread_again(world: &World, password: &str, shards: u16) {
+    let load = Load::start(world, "cache", shards);
+    let auto = r#"{"spec":{"failover":{"failback":"Auto"}}}"#;
+    world.kubectl(&["patch", "rediscluster", "cache", "--type=merge", "-p", auto]);
+    let machines = world.wait("no machine leads most shards", Duration::from_secs(60), || {
+        let leaders = (0..u32::from(shards)).map(|shard| primary(world, "cache", password, shard));
+        let mut machines: Vec<String> =
+            leaders.map(|pod| Some(pod?.machine)).collect::<Option<_>>()?;
+        machines.sort();
+        let most = machines.chunk_by(|a, b| a == b).map(<[String]>::len).max()?;
+        (most * 2 < usize::from(shards)).then_some(machines)
+    });
+    let outcome = load.finish(world, "cache", &[]);
+    println!("primaries lead from {machines:?}; {outcome}");
+    assert_eq!(outcome.lost, 0, "{outcome}");
+}

@@ -1,0 +1,56 @@
+//! When Kubernetes does not run a cluster's pods, the status gives Kubernetes' own reason.
+
+use holdfast_e2e::World;
+use holdfast_e2e::world::{PATIENCE, manifest};
+use serde_json::json;
+
+#[test]
+fn a_pod_that_is_refused_unscheduled_or_not_started_is_explained() {
+    let Some(world) = World::new("causes") else { return };
+    let limits = json!([{"type": "Container", "max": {"memory": "1Gi"}}]);
+    let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "range"},
+        "spec": {"limits": limits}});
+    world.apply(&range.to_string()).unwrap();
+    let cases = [
+        ("range", "resources: {limits: {memory: 2Gi}}", "PodRefused", "maximum memory usage"),
+        ("priority", "scheduling: {priorityClassName: none}", "PodRefused", "no PriorityClass"),
+        ("class", "storage: {size: 1gb, storageClassName: none}", "VolumeUnavailable", "not found"),
+        ("selector", "scheduling: {nodeSelector: {disk: none}}", "Unschedulable", "selector"),
+        ("image", "image: {tag: none, pullPolicy: Never}", "ContainerNotRunning", "ErrImage"),
+    ];
+    for (name, spec, ..) in cases {
+        world.apply(&manifest(name, &format!("shards: 1\nreplicasPerShard: 0\n{spec}"))).unwrap();
+    }
+    for (name, _, reason, words) in cases {
+        world.wait_for_condition(name, "PodsBlocked", &format!("True {reason}"));
+        let ready = world.condition(name, "Ready");
+        println!("{name}: {ready}");
+        assert!(ready.starts_with("False") && ready.contains(words), "{ready}");
+    }
+    // The rule on shrinking volumes reads both kinds of unit.
+    let resize = |size: &str| {
+        let spec = "shards: 1\nreplicasPerShard: 0\nstorage: {storageClassName: none, size: ";
+        world.apply(&manifest("class", &format!("{spec}{size}}}")))
+    };
+    for smaller in ["1000m", "1023MiB", "1G", "1048575kb", "1073741823"] {
+        assert!(resize(smaller).expect_err(smaller).contains("not shrink"), "{smaller}");
+    }
+    for larger in ["1024Mi", "1073742k", "1100m", "2GB"] {
+        resize(larger).unwrap();
+    }
+    world.end();
+}
+
+#[test]
+fn a_scale_out_that_a_quota_refuses_is_explained_and_can_be_taken_back() {
+    let Some(world) = World::new("quota") else { return };
+    world.kubectl(&["create", "quota", "few", "--hard=pods=3"]);
+    world.create("cache", "shards: 1");
+    world.edit("cache", json!({"shards": 3}));
+    world.wait_for_condition("cache", "PodsBlocked", "True PodRefused");
+    assert!(world.condition("cache", "Ready").contains("exceeded quota: few"));
+    world.edit("cache", json!({"shards": 1}));
+    world.wait_ready("cache", PATIENCE);
+    assert_eq!(world.kubectl(&["get", "statefulsets", "-o=name"]), "statefulset.apps/cache-0\n");
+    world.end();
+}

@@ -1,0 +1,168 @@
+//! Promise: the chart renders with any values, tests itself, and is upgraded with its definition
+//! without a restart of any node; its Roles suffice; samples run; checkov finds nothing.
+
+use std::collections::BTreeSet;
+
+use holdfast_e2e::world::{OPERATORS, PATIENCE, manifest, run};
+use holdfast_e2e::{Load, World, in_repository, other_tag};
+use serde_json::{Value, json};
+
+fn helm(words: &[&str]) -> String {
+    run("helm", &[words, &["--namespace", OPERATORS]].concat(), None)
+}
+
+fn render(values: &str) -> String {
+    let chart = in_repository("charts/holdfast");
+    helm(&["template", "holdfast", &chart, "--kube-version=1.31.0", "--set", values])
+}
+
+#[test]
+fn every_combination_of_values_renders_and_the_default_stays_in_its_namespace() {
+    let Some(world) = World::new("values") else { return };
+    let monitors = "metrics.serviceMonitor.enabled=true,metrics.podMonitor.enabled=true,\
+                    metrics.alerts.enabled=true,metrics.dashboard.enabled=true";
+    let bare = "crds.install=false,networkPolicy.enabled=false,metrics.service=false,replicas=1";
+    let placed = "nodeSelector.a=b,tolerations[0].operator=Exists,imagePullSecrets[0].name=a";
+    for scope in ["clusterWide=false", "clusterWide=true", "watchNamespaces={a,b}"] {
+        for more in [monitors, bare, placed, "nodeAccess=true", "nodeAccess=false"] {
+            let is_wide = scope == "clusterWide=true" || more == "nodeAccess=true";
+            let rendered = render(&format!("{scope},{more}"));
+            assert_eq!(rendered.contains("kind: ClusterRole"), is_wide, "{scope},{more}");
+        }
+    }
+    let labelled = render(r"podLabels.a=kept,podLabels.app\.kubernetes\.io/component=other");
+    assert!(labelled.contains(" a: kept") && !labelled.contains("component: other"));
+    world.end();
+}
+
+/// `HOLDFAST_E2E_OTHER_CHART` names the chart that goes with the other images. Without it, it is
+/// this one with a definition that lacks a field.
+#[test]
+fn an_upgrade_brings_the_definition_and_restarts_no_node() {
+    let Some(world) = World::new("upgrade") else { return };
+    let (chart, copy) = (in_repository("charts/holdfast"), tempfile::tempdir().unwrap());
+    let former = std::env::var("HOLDFAST_E2E_OTHER_CHART").unwrap_or_else(|_| {
+        let copy = copy.path().join("holdfast").display().to_string();
+        run("cp", &["-r", &chart, &copy], None);
+        let definition = format!("{copy}/files/redisclusters.yaml");
+        run("sed", &["-i", "s/ maxParallelShards:/ formerly:/", &definition], None);
+        copy
+    });
+    let values: Value = helm(&["get", "values", "holdfast", "-o", "json"]).parse().unwrap();
+    let install = |chart: &str, tag: &str| {
+        let values = format!("clusterWide=true,image.tag={tag},nodeImage.tag={tag}");
+        helm(&["upgrade", "holdfast", chart, "--wait", "--set", &values]);
+        run("kubectl", &["-n", OPERATORS, "rollout", "status", "deployment/holdfast"], None);
+        world.kubectl(&["get", "crd", "redisclusters.holdfast.dev", "-o", "yaml"])
+    };
+    let former = install(&former, &other_tag());
+    world.create("cache", "shards: 3");
+    let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
+    let present = install(&chart, values["image"]["tag"].as_str().unwrap());
+    let is_made_up = std::env::var_os("HOLDFAST_E2E_OTHER_CHART").is_none();
+    assert!(!(is_made_up && former.contains(" maxParallelShards:")));
+    assert!(present.contains(" maxParallelShards:"));
+    helm(&["test", "holdfast"]);
+    world.wait("the new operator offers its image", PATIENCE, || {
+        world.object("cache")?["status"].get("newerNodeImage").map(drop)
+    });
+    world.change("cache", json!({"update": {"maxParallelShards": 2}}));
+    assert_eq!(world.pods("cache"), before);
+    assert!(before.iter().all(|pod| world.restarts_of(&pod.name) == 0));
+    load.finish(&world, "cache", &[]).assert_unharmed();
+    world.end();
+}
+
+/// All other tests run with the rights of `clusterWide`.
+#[test]
+fn the_rights_of_one_namespace_do_for_a_cluster_s_whole_life() {
+    let Some(world) = World::new("namespaced") else { return };
+    let chart = in_repository("charts/holdfast");
+    let install = |values: &str| {
+        helm(&["upgrade", "holdfast", &chart, "--wait", "--reuse-values", "--set-json", values]);
+        run("kubectl", &["-n", OPERATORS, "rollout", "status", "deployment/holdfast"], None);
+    };
+    install(&format!(r#"clusterWide=false,watchNamespaces=["{}"]"#, world.namespace));
+    // The tests that follow need their operator back, however this one ends.
+    let life = std::panic::catch_unwind(|| live_a_whole_life(&world));
+    install("clusterWide=true,watchNamespaces=[]");
+    life.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    world.end();
+}
+
+fn live_a_whole_life(world: &World) {
+    assert!(!helm(&["get", "manifest", "holdfast"]).contains("kind: ClusterRole"));
+    helm(&["test", "holdfast"]);
+    world.kubectl(&["create", "secret", "generic", "app", "--from-literal=password=not-told-3f9a"]);
+    world.create("cache", "shards: 2\nstorage: {size: 1Gi, retention: {whenDeleted: Delete}}");
+    let load = Load::start(world, "cache", 2);
+    let user = json!({"name": "app", "rules": "+get ~*",
+        "passwordSecretRefs": [{"name": "app", "key": "password"}]});
+    let more = json!({"shards": 1, "image": {"tag": other_tag()}, "storage": {"size": "2Gi"},
+        "auth": {"users": [user]}, "networking": {"external": {"type": "NodePort"}}});
+    world.change("cache", more);
+    let less = json!({"external": {"type": "None"}, "networkPolicy": {"enabled": false}});
+    world.change("cache", json!({ "networking": less }));
+    load.finish(world, "cache", &[]).assert_unharmed();
+    world.kubectl(&["delete", "rediscluster", "cache", "--timeout=120s"]);
+    assert_eq!(world.kubectl(&["get", "pods,pvc", "-o=name"]), "");
+    let operators = "--selector=app.kubernetes.io/component=operator";
+    let logs = run("kubectl", &["-n", OPERATORS, "logs", operators, "--tail=-1"], None);
+    assert!(logs.contains("cache") && !logs.contains("forbidden"), "{logs}");
+}
+
+#[test]
+fn every_sample_becomes_ready_and_goes_with_its_namespace() {
+    let Some(world) = World::new("samples") else { return };
+    world.kubectl(&[
+        "label",
+        "ns",
+        &world.namespace,
+        "pod-security.kubernetes.io/enforce=restricted",
+    ]);
+    for applied in
+        world.kubectl(&["apply", "-o=name", "-f", &in_repository("crds/samples")]).lines()
+    {
+        world.wait_ready(applied.rsplit('/').next().unwrap(), PATIENCE);
+    }
+    // With a finalizer, which must not hold the namespace.
+    world.change("durable", json!({"storage": {"retention": {"whenDeleted": "Delete"}}}));
+    let namespace = format!("namespace/{}", world.namespace);
+    world.end();
+    run("kubectl", &["wait", "--for=delete", &namespace, "--timeout=180s"], None);
+}
+
+/// Digests and resources are the user's to choose, and are chosen here.
+#[test]
+fn checkov_finds_nothing_in_the_chart_and_in_the_pods() {
+    let Some(world) = World::new("checkov") else { return };
+    let digest = format!("sha256:{}", "0".repeat(64));
+    let resources =
+        "resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {cpu: 1, memory: 1Gi}}";
+    let more = "storage: {size: 1Gi}\ntls: {secretName: a}";
+    for (name, more) in [("plain", ""), ("more", more)] {
+        let spec = format!("shards: 1\nimage: {{digest: '{digest}'}}\n{resources}\n{more}");
+        world.apply(&manifest(name, &spec)).unwrap();
+        world.wait("the pods are made", PATIENCE, || (world.pods(name).len() == 2).then_some(()));
+    }
+    let kinds = "pods,statefulsets,networkpolicies,services,configmaps,serviceaccounts";
+    let made = world.kubectl(&["get", kinds, "-l=holdfast.dev/cluster", "-o=yaml"]);
+    // checkov passes over hidden folders.
+    let folder = tempfile::TempDir::with_prefix("checkov").unwrap();
+    std::fs::write(folder.path().join("made.yaml"), made).unwrap();
+    std::fs::write(folder.path().join("chart.yaml"), render(&format!("image.digest={digest}")))
+        .unwrap();
+    let checkov = std::env::var("HOLDFAST_CHECKOV").unwrap_or_else(|_| "checkov".to_owned());
+    let folder = format!("--directory={}", folder.path().display());
+    let words = [&folder, "--framework=kubernetes", "--skip-download", "--soft-fail", "-o=json"];
+    let report: Value = run(&checkov, &words, None).parse().unwrap();
+    let of = |list: &str, field: &str| -> BTreeSet<String> {
+        let checks = report["results"][list].as_array().unwrap().iter();
+        checks.map(|check| check[field].as_str().unwrap().to_owned()).collect()
+    };
+    println!("checkov: {}", report["summary"]);
+    assert_eq!(of("failed_checks", "check_id"), [].into(), "{:?}", of("failed_checks", "resource"));
+    assert_eq!(of("skipped_checks", "check_id"), ["CKV_K8S_38".to_owned()].into());
+    assert!(of("passed_checks", "resource").contains(&format!("Pod.{}.more-0-1", world.namespace)));
+    world.end();
+}

@@ -1,0 +1,220 @@
+# promtool test rules tests/operator/alerts/alerts.yaml
+#
+# Each alert is silent while its cause is absent or young, and fires when it lasts. Series have a
+# value each quarter of a minute: `1x8 0x40` is two minutes of 1, then ten of 0.
+rule_files: [../../../charts/holdfast/files/alerts.yaml]
+evaluation_interval: 15s
+tests:
+  - name: nobody leads
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_leader{pod="a"}', values: "1x8 0x40"}
+      - {series: 'holdfast_leader{pod="b"}', values: "0x49"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastHasNoLeader",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 4m, expr: 'count(ALERTS{alertname="HoldfastHasNoLeader",alertstate="firing"})', exp_samples: []}
+      - eval_time: 5m
+        expr: 'count(ALERTS{alertname="HoldfastHasNoLeader",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: another one takes over
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_leader{pod="a"}', values: "1x8 0x40"}
+      - {series: 'holdfast_leader{pod="b"}', values: "0x9 1x39"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'count(ALERTS{alertname="HoldfastHasNoLeader",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 12m, expr: 'count(ALERTS{alertname="HoldfastHasNoLeader",alertstate="firing"})', exp_samples: []}
+  - name: slots are not served
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="Available"}', values: "1x8 0x40"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastClusterUnavailable",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 2m30s, expr: 'count(ALERTS{alertname="HoldfastClusterUnavailable",alertstate="firing"})', exp_samples: []}
+      - eval_time: 3m
+        expr: 'count(ALERTS{alertname="HoldfastClusterUnavailable",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: the condition DataLost turns
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="DataLost"}', values: "0x8 1x50"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastDataLost",alertstate="firing"})', exp_samples: []}
+      - eval_time: 2m15s
+        expr: 'count(ALERTS{alertname="HoldfastDataLost",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: the condition OOMKilled turns
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="OOMKilled"}', values: "0x8 1x50"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastContainerOOMKilled",alertstate="firing"})', exp_samples: []}
+      - eval_time: 2m15s
+        expr: 'count(ALERTS{alertname="HoldfastContainerOOMKilled",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: the condition MemorySafe turns
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="MemorySafe"}', values: "1x8 0x50"}
+    promql_expr_test:
+      - {eval_time: 12m, expr: 'count(ALERTS{alertname="HoldfastMemoryUnsafe",alertstate="firing"})', exp_samples: []}
+      - eval_time: 12m30s
+        expr: 'count(ALERTS{alertname="HoldfastMemoryUnsafe",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: data could be lost
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="DataLossRisk"}', values: "0x8 1x40"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: 'count(ALERTS{alertname="HoldfastDataLossRisk",alertstate="firing"})', exp_samples: []}
+      - eval_time: 2m15s
+        expr: 'count(ALERTS{alertname="HoldfastDataLossRisk",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: a replica is missing
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="Degraded"}', values: "0x8 1x80"}
+    promql_expr_test:
+      - {eval_time: 10m, expr: 'count(ALERTS{alertname="HoldfastClusterDegraded",alertstate="firing"})', exp_samples: []}
+      - eval_time: 13m
+        expr: 'count(ALERTS{alertname="HoldfastClusterDegraded",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: an update waits
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="UpdateBlocked"}', values: "0x8 1x300"}
+    promql_expr_test:
+      - {eval_time: 1h, expr: 'count(ALERTS{alertname="HoldfastUpdateBlocked",alertstate="firing"})', exp_samples: []}
+      - eval_time: 1h3m
+        expr: 'count(ALERTS{alertname="HoldfastUpdateBlocked",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: it never becomes ready
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_condition{namespace="shop",name="cache",condition="Ready"}', values: "1x8 0x300"}
+    promql_expr_test:
+      - {eval_time: 1h, expr: 'count(ALERTS{alertname="HoldfastNotAsWished",alertstate="firing"})', exp_samples: []}
+      - eval_time: 1h3m
+        expr: 'count(ALERTS{alertname="HoldfastNotAsWished",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: a certificate runs out
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_certificate_expiry_timestamp_seconds{namespace="shop",name="cache"}', values: "605400x60"}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'count(ALERTS{alertname="HoldfastCertificateExpires",alertstate="firing"})', exp_samples: []}
+      - eval_time: 11m
+        expr: 'count(ALERTS{alertname="HoldfastCertificateExpires",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: memory runs out
+    interval: 15s
+    input_series:
+      - {series: 'redis_memory_used_bytes{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "80x8 95x60"}
+      - {series: 'redis_memory_max_bytes{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "100x68"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'count(ALERTS{alertname="HoldfastMemoryNearlyFull",alertstate="firing"})', exp_samples: []}
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastMemoryNearlyFull",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: without maxmemory it cannot
+    interval: 15s
+    input_series:
+      - {series: 'redis_memory_used_bytes{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "95x68"}
+      - {series: 'redis_memory_max_bytes{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "0x68"}
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'count(ALERTS{alertname="HoldfastMemoryNearlyFull",alertstate="firing"})', exp_samples: []}
+  - name: a replica has lost its primary
+    interval: 15s
+    input_series:
+      - {series: 'redis_master_link_up{pod="cache-0-1",holdfast_dev_cluster="cache"}', values: "1x8 0x60"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'count(ALERTS{alertname="HoldfastReplicaWithoutPrimary",alertstate="firing"})', exp_samples: []}
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastReplicaWithoutPrimary",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: slots came back empty
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_slots_lost_total{namespace="shop",name="cache"}', values: "0x20 5461x40"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'count(ALERTS{alertname="HoldfastSlotsLost",alertstate="firing"})', exp_samples: []}
+      - eval_time: 7m
+        expr: 'count(ALERTS{alertname="HoldfastSlotsLost",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: clients are refused
+    interval: 15s
+    input_series:
+      - {series: 'redis_rejected_connections_total{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "0x20 0+3x40"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'count(ALERTS{alertname="HoldfastRefusesConnections",alertstate="firing"})', exp_samples: []}
+      - eval_time: 6m
+        expr: 'count(ALERTS{alertname="HoldfastRefusesConnections",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: a full cache evicts
+    interval: 15s
+    input_series:
+      - {series: 'redis_memory_used_bytes{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "95x68"}
+      - {series: 'redis_memory_max_bytes{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "100x68"}
+      - {series: 'redis_evicted_keys_total{pod="cache-0-0",holdfast_dev_cluster="cache"}', values: "0+9x68"}
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'count(ALERTS{alertname="HoldfastMemoryNearlyFull",alertstate="firing"})', exp_samples: []}
+  - name: another Redis is none of ours
+    interval: 15s
+    input_series:
+      - {series: 'redis_master_link_up{pod="other"}', values: "0x68"}
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'count(ALERTS{alertname="HoldfastReplicaWithoutPrimary",alertstate="firing"})', exp_samples: []}
+  - name: a volume is nearly full, then grown
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_volume_capacity_bytes{pod="cache-0-0"}', values: "100x160"}
+      - {series: 'holdfast_volume_available_bytes{pod="cache-0-0"}', values: "20x80 10x70 60x8"}
+      - {series: 'holdfast_volume_rewrite_bytes{pod="cache-0-0"}', values: "5x160"}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 34m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+      - eval_time: 36m
+        expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - {eval_time: 39m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+  - name: the next snapshot does not fit
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_volume_capacity_bytes{pod="cache-0-0"}', values: "100x160"}
+      - {series: 'holdfast_volume_available_bytes{pod="cache-0-0"}', values: "40x160"}
+      - {series: 'holdfast_volume_rewrite_bytes{pod="cache-0-0"}', values: "50x160"}
+    promql_expr_test:
+      - eval_time: 16m
+        expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: a node without persistence needs no space
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_volume_capacity_bytes{pod="cache-0-0"}', values: "100x160"}
+      - {series: 'holdfast_volume_available_bytes{pod="cache-0-0"}', values: "5x160"}
+      - {series: 'holdfast_volume_rewrite_bytes{pod="cache-0-0"}', values: "0x160"}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count(ALERTS{alertname="HoldfastVolumeNearlyFull",alertstate="firing"})', exp_samples: []}
+  - name: the disk refuses writes, then has space again
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_disk_fault{pod="cache-0-0"}', values: "0x8 1x40 0x8"}
+      - {series: 'holdfast_disk_writes_refused{pod="cache-0-0"}', values: "0x8 1x40 0x8"}
+    promql_expr_test:
+      - {eval_time: 2m30s, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}
+      - eval_time: 3m
+        expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - {eval_time: 10m, expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})', exp_samples: []}
+      - {eval_time: 13m, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}
+  - name: snapshots fail while writes go on
+    interval: 15s
+    input_series:
+      - {series: 'holdfast_disk_fault{pod="cache-0-0"}', values: "0x8 1x40"}
+      - {series: 'holdfast_disk_writes_refused{pod="cache-0-0"}', values: "0x49"}
+    promql_expr_test:
+      - {eval_time: 6m, expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})', exp_samples: []}
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - {eval_time: 8m, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}

@@ -1,0 +1,72 @@
+//! The operator's own program against the embedded API: many clusters, a large one, an API server
+//! that fails, two leaders, an object made anew. Each commit tries a small size; `tests/operator/exhaustive` the
+//! whole.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
+
+mod by_hand;
+mod failing_api;
+mod foreign_objects;
+mod made_anew;
+mod operator;
+mod secrets;
+mod silent_api;
+mod sizes;
+mod stand_ins;
+mod two_leaders;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use holdfast::local::api::Api;
+use holdfast::local::{Folder, Kubernetes};
+use holdfast_api_store::patch::Patch;
+use holdfast_api_store::{Context, Target, TypeId};
+use serde_json::{Value, json};
+
+const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast");
+
+/// Generous, since tests share the machine; nothing is measured by it.
+const PATIENCE: Duration = Duration::from_mins(10);
+
+fn is_all_asked_for() -> bool {
+    std::env::var_os("HOLDFAST_CLAIMS").is_some()
+}
+
+/// The embedded Kubernetes, with real nodes in its pods.
+async fn kubernetes(home: &tempfile::TempDir) -> (Folder, Kubernetes) {
+    let folder = Folder::open(Some(home.path())).unwrap();
+    let started = Kubernetes::start(&folder, 0, vec![HOLDFAST.into(), "node".into()]).await;
+    (folder, started.unwrap())
+}
+
+fn clusters() -> TypeId {
+    TypeId::new("holdfast.dev", "redisclusters")
+}
+
+fn all(api: &Api, kind: &TypeId) -> Vec<Arc<Value>> {
+    api.read(|store| store.all(kind).cloned().collect())
+}
+
+fn wish(api: &Api, name: &str, spec: Value) {
+    let config = json!({"metadata": {"name": name}, "spec": spec});
+    let (target, patch) =
+        (Target::new(&clusters(), "default", name), Patch::Apply { config, force: true });
+    api.write(|store, now_ms| store.patch(&target, &patch, &Context::new(now_ms, "test"))).unwrap();
+}
+
+/// Waits until every cluster is Ready for its last wish, and does something else meanwhile.
+async fn until_ready(api: &Api, mut meanwhile: impl FnMut()) -> Duration {
+    let is_ready = |object: &Value| {
+        object["status"]["phase"] == "Ready"
+            && object["status"]["observedGeneration"] == object["metadata"]["generation"]
+    };
+    let began = Instant::now();
+    while let Some(late) = api.read(|store| store.all(&clusters()).find(|o| !is_ready(o)).cloned())
+    {
+        assert!(began.elapsed() < PATIENCE, "not Ready: {}", late["status"]["operation"]);
+        meanwhile();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    began.elapsed()
+}

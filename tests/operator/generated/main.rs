@@ -1,0 +1,7 @@
+//! Generated files and the chart are consistent with the code. `UPDATE_EXPECT=1` rewrites them.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
+
+mod chart;
+mod crd;
+mod metrics;

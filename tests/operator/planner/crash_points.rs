@@ -1,0 +1,160 @@
+//! The operator is interrupted at every effect of every scenario, and starts anew.
+//!
+//! A scenario is first run clean, and its effects are counted: each step of a plan (a death that is
+//! told to several nodes is several effects) and each status that is written. Then, for each effect
+//! and each kind of trouble, the world is taken as it was before that pass, and goes through the
+//! same pass with the trouble. Promises are watched over at every effect; the end must be that of
+//! the clean run, and then nothing more may be done.
+//!
+//!   clean run   look act act act status | look act status | look ... rest
+//!                            ^ dies here: a new operator, which remembers nothing, looks
+//!
+//! Each commit tries a sample; `tests/operator/exhaustive` tries every one and prints the numbers.
+
+mod operator;
+mod scenarios;
+
+use holdfast_wire::slot::SLOTS;
+
+use crate::dice::Dice;
+use crate::is_all_asked_for;
+use operator::{Operator, Trouble};
+use scenarios::{SCENARIOS, Scenario};
+
+/// Looks after which a world that is left alone must be at rest (L1).
+const LOOKS_MAX: usize = 200;
+
+/// Looks without an effect that must follow each troubled run.
+const QUIET_LOOKS: usize = 4;
+
+/// Runs of each scenario when nobody asks for all.
+const SAMPLE: usize = 6;
+
+/// Runs in which two operators die, when all is asked for.
+const DOUBLE_CRASHES: usize = 20_000;
+
+/// What the clean run of a scenario was like.
+struct Clean {
+    /// The world and its operator before each pass.
+    passes: Vec<Operator>,
+    effects: usize,
+    end: String,
+}
+
+fn run_clean(scenario: &Scenario) -> Clean {
+    let mut operator = scenario.begin();
+    let mut passes = Vec::new();
+    while !operator.is_at_rest {
+        assert!(passes.len() < LOOKS_MAX, "{} does not converge by itself", scenario.name);
+        passes.push(operator.clone());
+        operator.pass(scenario);
+    }
+    check_end(scenario, &mut operator, None)
+        .unwrap_or_else(|why| panic!("{}: {why}", scenario.name));
+    Clean { passes, effects: operator.effects, end: operator.shape() }
+}
+
+/// Runs from the last pass before the trouble to the end, and says whether every trouble came to
+/// pass; an error tells what is broken.
+fn run_troubled(
+    scenario: &Scenario,
+    clean: &Clean,
+    troubles: &[(usize, Trouble)],
+) -> Result<bool, String> {
+    let first = troubles.first().map_or(0, |(effect, _)| *effect);
+    let before = clean.passes.iter().rev().find(|operator| operator.effects <= first);
+    let mut operator = before.ok_or("there is no such pass")?.clone();
+    operator.troubles = troubles.to_vec();
+    operator.is_at_rest = false;
+    let mut looks = 0;
+    while !operator.is_at_rest {
+        looks += 1;
+        if looks > LOOKS_MAX {
+            return Err(format!("it does not converge: {}", operator.say_plan()));
+        }
+        operator.pass(scenario);
+    }
+    check_end(scenario, &mut operator, Some(&clean.end))?;
+    Ok(troubles.iter().all(|(effect, _)| *effect < operator.effects))
+}
+
+fn check_end(
+    scenario: &Scenario,
+    operator: &mut Operator,
+    wanted: Option<&str>,
+) -> Result<(), String> {
+    let effects = operator.effects;
+    // The clean run rests for as long as it has worked; the others are then compared with it.
+    for _ in 0..if wanted.is_none() { effects.max(QUIET_LOOKS) + 1 } else { QUIET_LOOKS } {
+        operator.pass(scenario);
+    }
+    if operator.effects != effects {
+        return Err(format!("effects go on at the end: {}", operator.say_plan()));
+    }
+    if !operator.world.violations.is_empty() {
+        return Err(operator.world.violations.join("; "));
+    }
+    let keys = operator.world.slots_with_their_key().len();
+    if operator.has_keys() && keys != SLOTS {
+        return Err(format!("only {keys} slots have their key"));
+    }
+    let end = operator.shape();
+    match wanted {
+        Some(wanted) if wanted != end => {
+            Err(format!("the end is another one:\n{end}\nand not\n{wanted}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Runs the troubles; false when the job was done before the last of them.
+fn survive(scenario: &Scenario, clean: &Clean, troubles: &[(usize, Trouble)]) -> bool {
+    let run = run_troubled(scenario, clean, troubles);
+    run.unwrap_or_else(|why| panic!("{} {troubles:?}: {why}", scenario.name))
+}
+
+/// Tries all scenarios side by side, so that one that breaks hides no other. Gives the sums of
+/// their effects and of the runs.
+fn in_each_scenario(try_it: impl Fn(&Scenario, &Clean, Dice) -> usize + Sync) -> (usize, usize) {
+    let one = &|scenario, seed| {
+        let clean = run_clean(scenario);
+        (clean.effects, try_it(scenario, &clean, Dice(seed)))
+    };
+    std::thread::scope(|scope| {
+        let start = |(scenario, seed)| scope.spawn(move || one(scenario, seed));
+        let threads: Vec<_> = SCENARIOS.iter().zip(1..).map(start).collect();
+        let counts = threads.into_iter().map(|thread| thread.join().unwrap());
+        counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+    })
+}
+
+#[test]
+fn the_operator_may_be_interrupted_at_every_effect() {
+    let (effects, runs) = in_each_scenario(|scenario, clean, mut dice| {
+        let every = (0..clean.effects).flat_map(|effect| Trouble::ALL.map(|kind| (effect, kind)));
+        let mut chosen: Vec<(usize, Trouble)> = every.collect();
+        if !is_all_asked_for() {
+            chosen = (0..SAMPLE).map(|_| *dice.one_of(&chosen)).collect();
+        }
+        chosen.into_iter().filter(|trouble| survive(scenario, clean, &[*trouble])).count()
+    });
+    let (scenarios, kinds) = (SCENARIOS.len(), Trouble::ALL.len());
+    println!(
+        "crash points: {scenarios} scenarios, {effects} effects x {kinds} troubles; {runs} runs \
+         converged without a violation or a later effect"
+    );
+}
+
+#[test]
+fn an_operator_may_die_and_so_may_the_next_one() {
+    let each = if is_all_asked_for() { DOUBLE_CRASHES.div_ceil(SCENARIOS.len()) } else { 1 };
+    let (_, runs) = in_each_scenario(|scenario, clean, mut dice| {
+        let twice = std::iter::repeat_with(|| {
+            let first = dice.roll(clean.effects);
+            let second = first + 1 + dice.roll(12.min(clean.effects - first));
+            [first, second].map(|effect| (effect, *dice.one_of(&Trouble::DEATHS)))
+        });
+        twice.filter(|troubles| survive(scenario, clean, troubles)).take(each).count()
+    });
+    println!("double crashes: {runs} converged without a violation or a later effect");
+}

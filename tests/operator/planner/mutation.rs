@@ -1,0 +1,344 @@
+//! The object is edited in every way that its schema suggests (`tests/operator/edits`).
+//!
+//! An edit goes through the embedded API, and what that admits through the planner and the model.
+//! Four oracles judge (testing.md):
+//!
+//! 1. what the object says is what pods and nodes have;
+//! 2. the same object gives the same state, whatever came before it;
+//! 3. after bad wishes a good one heals without a hand;
+//! 4. what is admitted converges, or names the field or the person that it waits for.
+
+use holdfast::local::world::{empty_store, furnish};
+use holdfast::plan::{Plan, WaitingFor};
+use holdfast::resources::{Kind, is_within};
+use holdfast_api_store::{ApiStore, Context, DeleteOptions, Target, TypeId};
+use holdfast_edits::{Field, beginnings, fields};
+use holdfast_wire::slot::SLOTS;
+use serde_json::{Value, json};
+
+use crate::dice::Dice;
+use crate::is_all_asked_for;
+use crate::script::{plan_of, say};
+use crate::world::World;
+
+const LOOKS_MAX: usize = 400;
+
+/// The model's gossip is cubic. Larger wishes are planned for once, and lived in `tests/operator/embedded`.
+const SHARDS_MAX: u16 = 8;
+
+/// A field of the wish, and where a pod has it.
+const IN_PODS: [(&str, &str); 7] = [
+    ("/image/pullPolicy", "/spec/containers/0/imagePullPolicy"),
+    ("/resources/limits/memory", "/spec/containers/0/resources/limits/memory"),
+    ("/scheduling/nodeSelector", "/spec/nodeSelector"),
+    ("/scheduling/tolerations", "/spec/tolerations"),
+    ("/scheduling/affinity/nodeAffinity", "/spec/affinity/nodeAffinity"),
+    ("/podTemplate/labels", "/metadata/labels"),
+    ("/podTemplate/annotations", "/metadata/annotations"),
+];
+
+/// Parts of the wish of which every text must stand in each pod or in what belongs to it.
+const REPEATED: [&str; 14] = [
+    "/image/repository",
+    "/image/digest",
+    "/image/pullSecrets",
+    "/resources",
+    "/config",
+    "/auth/defaultUser",
+    "/tls/secretName",
+    "/tls/issuerRef",
+    "/networking/clusterDomain",
+    "/networking/ipFamilies",
+    "/scheduling/affinity",
+    "/scheduling/topologySpreadConstraints",
+    "/scheduling/priorityClassName",
+    "/podTemplate",
+];
+
+#[derive(Debug, Default)]
+struct Counts {
+    refused: usize,
+    invalid: usize,
+    /// Admitted, valid, and another wish than before.
+    transitions: usize,
+    waiting_for_a_person: usize,
+    not_lived: usize,
+}
+
+/// An object in the embedded API, and its cluster.
+struct Walk {
+    store: ApiStore,
+    world: World,
+    /// The edits since the beginning, for a failure's message.
+    story: String,
+    counts: Counts,
+}
+
+impl Walk {
+    fn new() -> Self {
+        let mut store = empty_store(1);
+        furnish(&mut store, 0).unwrap();
+        let world = World::new(Value::Null);
+        Self { store, world, story: String::new(), counts: Counts::default() }
+    }
+
+    fn target(name: &str) -> Target {
+        Target::new(&TypeId::new("holdfast.dev", "redisclusters"), "default", name)
+    }
+
+    /// A new object in the place of the last, and its spec with the defaults.
+    fn create(&mut self, spec: &Value) -> Value {
+        let context = Context::new(0, "test");
+        let _ = self.store.delete(&Self::target("cache"), &DeleteOptions::default(), &context);
+        let object = json!({"metadata": {"name": "cache"}, "spec": spec});
+        self.store.create(&Self::target(""), object, &context).unwrap().object["spec"].clone()
+    }
+
+    fn begin(&mut self, world: &World) {
+        self.create(&world.spec);
+        (self.world, self.story) = (world.clone(), format!("{} shards", world.spec["shards"]));
+    }
+
+    fn edit(&mut self, field: &Field, value: Option<&Value>, looks: usize) {
+        self.story += &format!("\n{} = {}, {looks} looks", field.path.join("."), json!(value));
+        self.wish(field.set(&self.world.spec, value), looks);
+    }
+
+    fn wish(&mut self, spec: Value, looks: usize) {
+        let mut object = (*self.store.get(&Self::target("cache")).unwrap()).clone();
+        object["spec"] = spec;
+        let spec = match self.store.update(&Self::target("cache"), object, &Context::new(0, "t")) {
+            Ok(written) => written.object["spec"].clone(),
+            Err(refusal) => {
+                assert!(refusal.to_string().contains("spec"), "{}: {refusal}", self.story);
+                self.counts.refused += 1;
+                return;
+            }
+        };
+        let is_new = std::mem::replace(&mut self.world.spec, spec) != self.world.spec;
+        match self.world.validated() {
+            Err(faults) => {
+                assert!(faults.iter().all(|fault| fault.path.starts_with("spec.")), "{faults:?}");
+                self.counts.invalid += 1;
+            }
+            Ok(cluster) if cluster.shards > SHARDS_MAX || asks_for_loss(&self.world.spec) => {
+                plan_of(&mut self.world);
+                self.counts.not_lived += 1;
+            }
+            Ok(_) => {
+                self.counts.transitions += usize::from(is_new);
+                let plan = live(&mut self.world, looks);
+                assert_eq!(self.world.violations, [""; 0], "{}", self.story);
+                if looks == LOOKS_MAX && is_new {
+                    self.judge(&plan);
+                }
+            }
+        }
+    }
+
+    fn judge(&mut self, plan: &Plan) {
+        let (world, story) = (&self.world, &self.story);
+        if world.spec["paused"] == true || is_blocked(world, plan) {
+            self.counts.waiting_for_a_person += 1;
+            return;
+        }
+        assert!(*plan == Plan::default(), "{story}\ndoes not converge:\n{}", say(plan));
+        assert_eq!(world.slots_with_their_key().len(), SLOTS, "{story}");
+        assert_as_wished(world, story);
+        assert_eq!(state(world), state(&made(&world.spec)), "{story}");
+    }
+
+    /// Goes back to a good wish, as far as the rules allow that.
+    fn heal(&mut self, good: &Value) {
+        let mut good = good.clone();
+        good["scaleIn"] = json!({});
+        good["storage"] = self.world.spec["storage"].clone();
+        self.story += "\nand back";
+        let others = |c: &Counts| (c.refused, c.invalid, c.waiting_for_a_person, c.not_lived);
+        let before = others(&self.counts);
+        self.wish(good, LOOKS_MAX);
+        assert_eq!(others(&self.counts), before, "{}", self.story);
+    }
+}
+
+/// A primary may be restarted although nothing else has its keys.
+fn asks_for_loss(spec: &Value) -> bool {
+    spec["replicasPerShard"] == 0 && spec["update"]["noReplica"] == "Proceed"
+}
+
+/// Nothing is to be done, for a reason that the wish itself gives.
+fn is_blocked(world: &World, plan: &Plan) -> bool {
+    let spec = &world.spec;
+    let is_wished = |reason| match reason {
+        WaitingFor::NoReplica => spec["replicasPerShard"] == 0,
+        WaitingFor::Approval => spec["update"]["primary"] == "Supervised",
+        WaitingFor::Rebalance => spec["rebalance"]["policy"] == "Manual",
+        WaitingFor::NoRoom => !spec["maxMemory"].is_null(),
+        WaitingFor::Secret => !spec["auth"]["users"].is_null(),
+        WaitingFor::ExternalAddress => spec["networking"]["external"]["type"] == "LoadBalancer",
+        WaitingFor::PodRunning => spec["image"]["tag"] == "missing",
+        _ => false,
+    };
+    plan.steps.is_empty() && plan.waiting_on.iter().any(|waiting| is_wished(waiting.reason))
+}
+
+/// Works until it is done or blocked, or for so many looks; gives the plan that is left.
+fn live(world: &mut World, looks: usize) -> Plan {
+    for _ in 0..looks {
+        let plan = plan_of(world);
+        if plan == Plan::default() || is_blocked(world, &plan) {
+            return plan;
+        }
+        plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
+        world.tick();
+    }
+    plan_of(world)
+}
+
+/// A cluster that was never anything else.
+fn made(spec: &Value) -> World {
+    let mut world = World::new(spec.clone());
+    world.passwords.insert("a".to_owned(), "digest".to_owned());
+    live(&mut world, LOOKS_MAX);
+    world.write();
+    world
+}
+
+/// Without the Secret with the users, which stays when the last of them goes.
+fn state(world: &World) -> Vec<String> {
+    let objects = world.objects.iter().filter(|((_, name), _)| name != "cache-users");
+    let objects = objects.map(|(key, live)| format!("{key:?} {}", live["metadata"]["annotations"]));
+    let pods = world.pods.iter().map(|(name, pod)| {
+        format!("{name} {} {:?}", pod.revision, world.volume_sizes.get(&format!("data-{name}")))
+    });
+    objects.chain(pods).chain([world.has_finalizer.to_string()]).collect()
+}
+
+fn assert_as_wished(world: &World, story: &str) {
+    let spec = &world.spec;
+    let count = |field: &str| spec[field].as_u64().unwrap() as usize;
+    let alive = || world.nodes.values().filter(|node| node.alive);
+    let owners = alive().filter(|node| !node.slots.is_empty()).count();
+    let replicas = alive().filter(|node| node.link_up).count();
+    let wished = (count("shards"), count("shards") * count("replicasPerShard"));
+    assert_eq!((owners, replicas), wished, "{story}");
+    assert_eq!(world.pods.len(), owners + replicas, "{story}");
+    for (switch, kind) in [
+        ("/podDisruptionBudget/enabled", Kind::PodDisruptionBudget),
+        ("/networking/networkPolicy/enabled", Kind::NetworkPolicy),
+        ("/monitoring/podMonitor/enabled", Kind::PodMonitor),
+    ] {
+        let exists = world.objects.keys().any(|key| key.0 == kind);
+        assert_eq!(spec.pointer(switch), Some(&json!(exists)), "{story}");
+    }
+    let objects = json!(world.objects.values().collect::<Vec<_>>()).to_string();
+    for pod in world.pods.values() {
+        for (field, place) in IN_PODS {
+            let [wish, has] = [spec.pointer(field), pod.template.pointer(place)];
+            let has = has.map_or(json!({}), |has| json!({ field: has }));
+            let is_met = wish.is_none_or(|wish| is_within(&json!({ field: wish }), &has));
+            assert!(is_met, "{story}\na pod has {has}");
+        }
+        let all = format!("{}{objects}", pod.template);
+        for text in REPEATED.iter().filter_map(|part| spec.pointer(part)).flat_map(texts) {
+            assert!(all.contains(text), "{story}\n{text} stands nowhere");
+        }
+    }
+}
+
+fn texts(value: &Value) -> Vec<&str> {
+    match value {
+        Value::Object(fields) => fields.values().flat_map(texts).collect(),
+        Value::Array(items) => items.iter().flat_map(texts).collect(),
+        leaf => leaf.as_str().into_iter().collect(),
+    }
+}
+
+#[test]
+fn every_value_of_every_field_is_refused_by_name_or_comes_true() {
+    let (fields, mut walk) = (fields().unwrap(), Walk::new());
+    let values_min = fields.iter().map(|field| field.values.len()).min().unwrap();
+    assert!(values_min >= 7);
+    for spec in beginnings() {
+        let world = made(&walk.create(&spec));
+        let edits = fields.iter().flat_map(|field| field.values.iter().map(move |v| (field, v)));
+        for (field, value) in edits.step_by(if is_all_asked_for() { 1 } else { 61 }) {
+            walk.begin(&world);
+            walk.edit(field, value.as_ref(), LOOKS_MAX);
+        }
+    }
+    let (fields, counts) = (fields.len(), walk.counts);
+    println!("mutation: {fields} fields with at least {values_min} values each, {counts:?}");
+}
+
+#[test]
+fn edits_in_any_order_and_in_the_middle_of_others_end_where_the_last_one_says() {
+    let (walks, each) = if is_all_asked_for() { (20, 500) } else { (1, 40) };
+    let start = |seed| std::thread::spawn(move || wander(Dice(seed), each));
+    let threads: Vec<_> = (1..=walks).map(start).collect();
+    // All to their ends, so that one run shows all that is wrong.
+    let ended: Vec<_> = threads.into_iter().map(std::thread::JoinHandle::join).collect();
+    let transitions: usize = ended.into_iter().map(Result::unwrap).sum();
+    println!("mutation in sequences: {transitions} transitions");
+}
+
+/// Lives through at least so many transitions, and tells how many.
+fn wander(mut dice: Dice, transitions: usize) -> usize {
+    let (fields, mut walk) = (fields().unwrap(), Walk::new());
+    let worlds = beginnings().map(|spec| made(&walk.create(&spec)));
+    // By the parts of the wish, so that `shards` is edited as often as all of `scheduling`.
+    let parts: Vec<&[Field]> = fields.chunk_by(|a, b| a.path[0] == b.path[0]).collect();
+    while walk.counts.transitions < transitions {
+        let world = dice.one_of(&worlds);
+        walk.begin(world);
+        for _ in 0..30 {
+            let part = dice.one_of(&parts);
+            let field = dice.one_of(part);
+            let value = dice.one_of(&field.values).as_ref();
+            walk.edit(field, value, *dice.one_of(&[1, 2, 5, LOOKS_MAX]));
+        }
+        walk.heal(&world.spec);
+    }
+    walk.counts.transitions
+}
+
+/// The story: the replica's new pod had not been told yet whom to follow, so its primary seemed to
+/// have none, and was restarted with the only copy of its keys.
+#[test]
+fn leave_to_restart_primaries_without_replicas_is_none_for_one_whose_replica_is_new() {
+    let mut walk = Walk::new();
+    let world = made(&walk.create(&json!({"shards": 3, "update": {"noReplica": "Proceed"}})));
+    walk.begin(&world);
+    let mut spec = world.spec.clone();
+    spec["podTemplate"] = json!({"labels": {"team": "a"}});
+    walk.wish(spec, LOOKS_MAX);
+    assert_eq!(walk.counts.transitions, 1);
+}
+
+/// The story: a replica was told for ever to take over from a primary without slots.
+#[test]
+fn a_shard_that_has_no_slots_yet_is_updated_and_shrinks() {
+    for beginning in beginnings() {
+        let mut walk = Walk::new();
+        let world = made(&walk.create(&beginning));
+        walk.begin(&world);
+        for (field, value) in [
+            ("rebalance", json!({"policy": "Manual"})),
+            ("shards", json!(4)),
+            ("podTemplate", json!({"labels": {"team": "a"}})),
+            ("replicasPerShard", json!(0)),
+        ] {
+            let mut spec = walk.world.spec.clone();
+            spec[field] = value;
+            walk.wish(spec, LOOKS_MAX);
+            // It waits for a person all the time, and so is soon taken for done.
+            for _ in 0..50 {
+                walk.world.tick();
+                live(&mut walk.world, LOOKS_MAX);
+            }
+        }
+        let labels = walk.world.pods.values().map(|pod| &pod.template["metadata"]["labels"]);
+        assert_eq!(labels.map(|labels| labels["team"] == "a").collect::<Vec<_>>(), [true; 4]);
+        walk.heal(&world.spec);
+    }
+}
