@@ -1,7 +1,7 @@
 //! The servers that we are compared with, and ours.
 //!
 //! Redis 7.0 is looked for in PATH, the Valkeys where `HOLDFAST_VALKEY8` and `HOLDFAST_VALKEY9`
-//! say, or in the cache that `shared/suites/fetch` fills. A peer that is missing is said aloud,
+//! say, or in the cache that `tests/compat/suites/fetch` fills. A peer that is missing is said aloud,
 //! and is a failure when `HOLDFAST_PEERS` is `required`, as in CI. Not known here: dialogues.
 
 #![allow(clippy::panic, reason = "a test ends by it")]
