@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 mod form;
+mod imports;
 mod layers;
 mod licences;
 mod sources;
