@@ -1,14 +1,32 @@
-# The operator's image: the static binary and nothing else.
+# The operator image: one static binary on an empty base.
 #
-#   RUSTFLAGS=-Ctarget-feature=+crt-static cargo build --release --bin holdfast \
-#     --target x86_64-unknown-linux-gnu --no-default-features --features client
-#   buildah bud -t holdfast/operator:0.1.0 -f Dockerfile target/x86_64-unknown-linux-gnu/release
-#
-# The build context is the folder that holds the binary; no network is needed.
-FROM scratch
-COPY --chmod=0755 holdfast /holdfast
-# The number, not a name: Kubernetes checks runAsNonRoot without an /etc/passwd.
+# From source, in the root of the repository:
+#   docker build -t holdfast/operator:0.1.0 .
+# From a static binary named `holdfast` in FOLDER, without a network:
+#   docker build -t holdfast/operator:0.1.0 --target prebuilt -f Dockerfile FOLDER
+
+# Any glibc image with cargo, a C compiler and the static C library.
+ARG BUILDER=rust:1.95.0-bookworm
+
+FROM scratch AS base
+LABEL org.opencontainers.image.title="Holdfast operator" \
+      org.opencontainers.image.description="Kubernetes operator for Redis Cluster" \
+      org.opencontainers.image.licenses="Apache-2.0"
+# Numeric, so that Kubernetes can verify runAsNonRoot without an /etc/passwd.
 USER 65532:65532
 EXPOSE 8080
 ENTRYPOINT ["/holdfast"]
 CMD ["run"]
+
+FROM base AS prebuilt
+COPY --chmod=0755 holdfast /holdfast
+
+# Runs on the target platform, so the same command builds amd64 and arm64.
+FROM ${BUILDER} AS build
+WORKDIR /src
+COPY . .
+RUN cargo rustc --locked --target-dir /target --profile operator -p holdfast --bin holdfast \
+      --no-default-features --features client -- -C target-feature=+crt-static
+
+FROM base
+COPY --from=build /target/operator/holdfast /holdfast

@@ -1,14 +1,32 @@
-# The node's image: the static binary and nothing else.
+# The node image: one static binary on an empty base.
 #
-#   RUSTFLAGS=-Ctarget-feature=+crt-static cargo build --profile node \
-#     --target x86_64-unknown-linux-gnu -p holdfast-node
-#   buildah bud -f node-image/Dockerfile -t holdfast-node target/x86_64-unknown-linux-gnu/node
-#
-# The build context is the folder that holds the binary; no network is needed.
-FROM scratch
-COPY --chmod=0755 holdfast-node /holdfast-node
-# The number, not a name: Kubernetes checks runAsNonRoot without an /etc/passwd.
+# From source, in the root of the repository:
+#   docker build -t holdfast/node:0.1.0 -f node-image/Dockerfile .
+# From a static binary named `holdfast-node` in FOLDER, without a network:
+#   docker build -t holdfast/node:0.1.0 --target prebuilt -f node-image/Dockerfile FOLDER
+
+# Any glibc image with cargo, a C compiler and the static C library.
+ARG BUILDER=rust:1.95.0-bookworm
+
+FROM scratch AS base
+LABEL org.opencontainers.image.title="Holdfast node" \
+      org.opencontainers.image.description="Server compatible with Redis Cluster" \
+      org.opencontainers.image.licenses="Apache-2.0"
+# Numeric, so that Kubernetes can verify runAsNonRoot without an /etc/passwd.
 USER 65532:65532
 WORKDIR /data
 EXPOSE 6379 16379 16380 9121
 ENTRYPOINT ["/holdfast-node"]
+
+FROM base AS prebuilt
+COPY --chmod=0755 holdfast-node /holdfast-node
+
+# Runs on the target platform, so the same command builds amd64 and arm64.
+FROM ${BUILDER} AS build
+WORKDIR /src
+COPY . .
+RUN cargo rustc --locked --target-dir /target --profile node -p holdfast-node --bin holdfast-node \
+      -- -C target-feature=+crt-static
+
+FROM base
+COPY --from=build /target/node/holdfast-node /holdfast-node
