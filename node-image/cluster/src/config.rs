@@ -6,6 +6,9 @@ use std::net::IpAddr;
 
 use holdfast_wire::id::{BootId, ClusterId};
 
+#[doc(hidden)]
+pub use crate::compat::Door;
+
 /// Which of a node's names a redirection shows to clients (`cluster-preferred-endpoint-type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum EndpointType {
@@ -42,7 +45,7 @@ impl Ports {
 
     /// Where somebody goes on who came by TLS or in the clear; the other port when there is no
     /// such one.
-    pub fn like(self, door: Door) -> u16 {
+    pub fn like(self, door: ClientListener) -> u16 {
         let Self { plain, tls } = self;
         let (wished, other) = if door.secured { (tls, plain) } else { (plain, tls) };
         if wished == 0 { other } else { wished }
@@ -51,14 +54,14 @@ impl Ports {
 
 /// Where a client has come in, which is where it is sent to at other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Door {
+pub struct ClientListener {
     /// It speaks TLS there.
     pub secured: bool,
     /// It is `external-port`, for clients that cannot reach the nodes' own addresses.
     pub external: bool,
 }
 
-impl Door {
+impl ClientListener {
     /// Host and port for who came in here, of a node with this `external-address`; none where the
     /// node's own address is told.
     pub(crate) fn outer(self, external: &str) -> Option<(&str, u16)> {

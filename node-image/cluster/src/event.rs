@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use holdfast_wire::id::{BootId, NodeId};
 
 use crate::command::ClusterCommand;
-use crate::config::{Config, Door};
-use crate::copy::DataCopy;
+use crate::config::{ClientListener, Config};
+use crate::replica_data::DataCopy;
 
 /// A moment: milliseconds since the Unix epoch, never going back (see the crate's page).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -79,7 +79,7 @@ pub struct ReplicationFacts {
     /// Replica: the link to the primary is up and no full sync runs.
     pub link_up: bool,
     /// Replica: holds a whole copy of some primary's data, though it may be old; told by
-    /// [`crate::Held`].
+    /// [`crate::SyncRecord`].
     pub copy: Option<DataCopy>,
     /// Primary: replicas that are connected and in sync, with the offset that they acknowledged.
     pub synced_replicas: Vec<(NodeId, u64)>,
@@ -93,7 +93,7 @@ pub struct CommandFacts {
     /// Keys in the slots that the command names (SETSLOT).
     pub keys_in_slots: u64,
     /// Where the client came in.
-    pub door: Door,
+    pub door: ClientListener,
     /// This node's primary says it to its replicas, as Valkey does with SETSLOT.
     pub is_replicated: bool,
 }

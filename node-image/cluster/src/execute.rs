@@ -8,7 +8,7 @@ use holdfast_wire::id::{NodeId, ShardId};
 use holdfast_wire::slot::SlotSet;
 
 use crate::command::{ClusterCommand, Reply, SlotChange};
-use crate::config::Door;
+use crate::config::ClientListener;
 use crate::election::Election;
 use crate::event::{CommandFacts, Ticket, Token};
 use crate::health::Health;
@@ -85,7 +85,7 @@ impl Node {
         }
     }
 
-    fn query(&mut self, command: ClusterCommand, door: Door) -> Outcome {
+    fn query(&mut self, command: ClusterCommand, door: ClientListener) -> Outcome {
         Ok(match command {
             ClusterCommand::Nodes => Reply::Text(self.nodes_text(door)),
             ClusterCommand::Slots => Reply::Slots(self.slot_ranges(door)),

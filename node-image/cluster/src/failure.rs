@@ -1,7 +1,7 @@
 //! Who is suspected (PFAIL), who has failed (FAIL), and who is forgiven.
 //!
 //! A suspicion is one node's opinion: silence for the node timeout, a shorter one among our own
-//! kind (see `pulse.rs`), or a refused connection, which says that the process is gone. A failure
+//! kind (see `failure_detector.rs`), or a refused connection, which says that the process is gone. A failure
 //! is the opinion of a majority of the primaries that own slots; whoever counts the majority tells
 //! everybody by a FAIL packet. `HOLDFAST DEAD` is the third way: the operator knows that this very
 //! life of a node is over.

@@ -7,7 +7,7 @@
 //!
 //! **Who is let in.** A node tells its `holdfast-cluster-id` in our extension, so never in the
 //! MEET itself (see `wire::bus`). A handshake with a node of our kind therefore ends only with a
-//! packet that has the extension, and until then nothing of that node is believed (`lives.rs`).
+//! packet that has the extension, and until then nothing of that node is believed (`incarnations.rs`).
 //!
 //!   theirs \ ours    none       X
 //!   none             joins      refused (*)
@@ -24,10 +24,10 @@ use holdfast_wire::bus::{Body, Header, Heartbeat, Packet};
 use holdfast_wire::id::NodeId;
 
 use crate::event::LinkId;
+use crate::incarnations::introduction;
 use crate::lease::promise_ms;
-use crate::lives::introduction;
 use crate::node::Node;
-use crate::peer::{Far, Handshake, Kind, Peer};
+use crate::peer::{Handshake, Kind, LinkPeer, Peer};
 use crate::ready::LogLevel;
 
 /// So many nodes that nobody told us to meet may be in handshake at once: whoever reaches the bus
@@ -62,8 +62,8 @@ impl Node {
     /// the sender has now is not there.
     pub(crate) fn refuse(&mut self, link: LinkId, sender: NodeId) {
         let address = match self.links.get(&link).map(|link| link.far) {
-            Some(Far::Handshake(address)) => address,
-            Some(Far::Member(id)) if id != sender => {
+            Some(LinkPeer::Handshake(address)) => address,
+            Some(LinkPeer::Member(id)) if id != sender => {
                 self.stranger_answers(id);
                 return;
             }
@@ -174,7 +174,7 @@ impl Node {
         self.peers.insert(id, peer);
         self.note_growth();
         if let Some(entry) = self.links.get_mut(&link) {
-            entry.far = Far::Member(id);
+            entry.far = LinkPeer::Member(id);
         }
         self.log(LogLevel::Notice, format!("Node {id} at {address} joined."));
         self.changed();

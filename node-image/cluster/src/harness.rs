@@ -11,8 +11,8 @@ use holdfast_wire::id::{BootId, ClusterId, NodeId};
 use holdfast_wire::slot::{Slot, SlotSet};
 
 use crate::{
-    Answer, ClusterCommand, CommandFacts, Config, Event, HandOver, Held, Lease, LinkId, Millis,
-    Node, Pause, Ready, ReplicationFacts, Reply, RoleChange, Ticket, Token,
+    Answer, ClusterCommand, CommandFacts, Config, Event, Lease, LinkId, Millis, Node, Pause, Ready,
+    ReplicationFacts, Reply, RoleChange, SwitchoverResult, SyncRecord, Ticket, Token,
 };
 
 pub(crate) struct Host {
@@ -23,7 +23,7 @@ pub(crate) struct Host {
     pub(crate) offset: u64,
     /// There is data, in memory and on the disk.
     pub(crate) has_keys: bool,
-    pub(crate) held: Held,
+    pub(crate) held: SyncRecord,
     /// What it sends looks like a stock server's.
     pub(crate) stock: bool,
     /// A full sync has begun and never ends.
@@ -39,7 +39,7 @@ pub(crate) struct Host {
     pub(crate) role: Option<RoleChange>,
     pub(crate) lease: Lease,
     pub(crate) answers: Vec<Answer>,
-    pub(crate) hand_over: Option<HandOver>,
+    pub(crate) hand_over: Option<SwitchoverResult>,
     pub(crate) dropped: SlotSet,
     pub(crate) flushed: bool,
     durable: Ticket,
@@ -88,7 +88,7 @@ impl Net {
                 disk: None,
                 offset: 0,
                 has_keys: false,
-                held: Held::default(),
+                held: SyncRecord::default(),
                 stock: false,
                 syncs_for_ever: false,
                 paused: false,
@@ -125,7 +125,7 @@ impl Net {
         host.node = Some(node);
         host.durable = Ticket(0);
         host.paused = false;
-        host.held = Held::default();
+        host.held = SyncRecord::default();
         if host.has_keys {
             host.held.loaded();
         }

@@ -342,7 +342,7 @@ impl Node {
     /// The link that a member's packets came on, for CLUSTER LINKS.
     pub(crate) fn inbound_links(&self) -> impl Iterator<Item = (LinkId, NodeId, Millis)> + '_ {
         self.links.iter().filter_map(|(id, link)| match link.far {
-            crate::peer::Far::Inbound(Some(node)) => Some((*id, node, link.created)),
+            crate::peer::LinkPeer::Inbound(Some(node)) => Some((*id, node, link.created)),
             _ => None,
         })
     }

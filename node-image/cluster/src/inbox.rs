@@ -11,7 +11,7 @@ use holdfast_wire::id::NodeId;
 
 use crate::event::LinkId;
 use crate::node::Node;
-use crate::peer::{Far, Kind};
+use crate::peer::{Kind, LinkPeer};
 use crate::ready::{LogLevel, Published};
 
 /// By how much one link may be slower than another.
@@ -19,7 +19,7 @@ const OVERTAKEN_MS: u64 = 1000;
 
 /// Which of the three heartbeats a packet is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Beat {
+pub(crate) enum HeartbeatKind {
     Ping,
     Pong,
     Meet,
@@ -55,22 +55,23 @@ impl Node {
         }
         if !self.is_believed(link, &packet) {
             match packet.body {
-                Body::Ping(_) => self.greeted(link, &packet.header, Beat::Ping),
-                Body::Meet(_) => self.greeted(link, &packet.header, Beat::Meet),
+                Body::Ping(_) => self.greeted(link, &packet.header, HeartbeatKind::Ping),
+                Body::Meet(_) => self.greeted(link, &packet.header, HeartbeatKind::Meet),
                 _ => {}
             }
             return;
         }
         let Some(far) = self.links.get(&link).map(|link| link.far) else { return };
-        if let (Far::Member(id), true) = (far, is_heartbeat(&packet.body))
+        if let (LinkPeer::Member(id), true) = (far, is_heartbeat(&packet.body))
             && id != packet.header.sender
         {
             self.stranger_answers(id);
             return;
         }
         let sender = self.peers.contains_key(&packet.header.sender);
-        if let (Far::Inbound(_), true, Some(entry)) = (far, sender, self.links.get_mut(&link)) {
-            entry.far = Far::Inbound(Some(packet.header.sender));
+        if let (LinkPeer::Inbound(_), true, Some(entry)) = (far, sender, self.links.get_mut(&link))
+        {
+            entry.far = LinkPeer::Inbound(Some(packet.header.sender));
         }
         if sender {
             self.hear(&packet.header, link.is_inbound());
@@ -81,9 +82,9 @@ impl Node {
     fn body(&mut self, link: LinkId, packet: Packet, known: bool) {
         let Packet { header, body } = packet;
         match body {
-            Body::Ping(heartbeat) => self.heartbeat(link, &header, &heartbeat, Beat::Ping),
-            Body::Pong(heartbeat) => self.heartbeat(link, &header, &heartbeat, Beat::Pong),
-            Body::Meet(heartbeat) => self.heartbeat(link, &header, &heartbeat, Beat::Meet),
+            Body::Ping(heartbeat) => self.heartbeat(link, &header, &heartbeat, HeartbeatKind::Ping),
+            Body::Pong(heartbeat) => self.heartbeat(link, &header, &heartbeat, HeartbeatKind::Pong),
+            Body::Meet(heartbeat) => self.heartbeat(link, &header, &heartbeat, HeartbeatKind::Meet),
             // What follows is heard from members alone.
             _ if !known => {}
             Body::Fail(node) => self.told_failed(&header, node),
@@ -114,7 +115,7 @@ impl Node {
         peer.cluster_ok = header.cluster_ok;
         peer.kind = if header.ours { Kind::Ours } else { Kind::Foreign };
         peer.extensions |= header.extensions;
-        // A node that has opened a link to us knows us; see `published.rs`.
+        // A node that has opened a link to us knows us; see `pubsub.rs`.
         peer.takes_light = header.flags & flags::LIGHT != 0 && (is_its_link || peer.takes_light);
         peer.no_failover = header.flags & flags::NO_FAILOVER != 0;
         peer.told_epoch = peer.told_epoch.max(header.current_epoch);
@@ -132,19 +133,25 @@ impl Node {
     }
 
     /// Answers a PING or MEET, whoever sent it.
-    fn greeted(&mut self, link: LinkId, header: &Header, beat: Beat) {
+    fn greeted(&mut self, link: LinkId, header: &Header, beat: HeartbeatKind) {
         self.learn_own_address(link, beat);
-        if !self.peers.contains_key(&header.sender) && beat == Beat::Meet {
+        if !self.peers.contains_key(&header.sender) && beat == HeartbeatKind::Meet {
             self.asked_to_meet(link, header);
         }
         self.answer_ping(link, header);
     }
 
-    fn heartbeat(&mut self, link: LinkId, header: &Header, heartbeat: &Heartbeat, beat: Beat) {
-        if beat != Beat::Pong {
+    fn heartbeat(
+        &mut self,
+        link: LinkId,
+        header: &Header,
+        heartbeat: &Heartbeat,
+        beat: HeartbeatKind,
+    ) {
+        if beat != HeartbeatKind::Pong {
             self.greeted(link, header, beat);
         }
-        if let Some(Far::Handshake(address)) = self.links.get(&link).map(|link| link.far)
+        if let Some(LinkPeer::Handshake(address)) = self.links.get(&link).map(|link| link.far)
             && !self.end_handshake(link, address, header, heartbeat)
         {
             return;
@@ -156,8 +163,8 @@ impl Node {
         self.learn_shard(header);
         self.learn_forgotten(header.sender, &heartbeat.extensions.forgotten);
         match beat {
-            Beat::Ping => self.learn_address(link, header),
-            Beat::Pong if !link.is_inbound() => {
+            HeartbeatKind::Ping => self.learn_address(link, header),
+            HeartbeatKind::Pong if !link.is_inbound() => {
                 self.answered(header.sender);
                 self.introduce(link, header.sender);
             }
@@ -191,8 +198,8 @@ impl Node {
         self.changed();
     }
 
-    fn learn_own_address(&mut self, link: LinkId, beat: Beat) {
-        if self.config.announce_ip.is_some() || (self.ip.is_some() && beat != Beat::Meet) {
+    fn learn_own_address(&mut self, link: LinkId, beat: HeartbeatKind) {
+        if self.config.announce_ip.is_some() || (self.ip.is_some() && beat != HeartbeatKind::Meet) {
             return;
         }
         let local = self.links.get(&link).and_then(|link| link.local_ip);

@@ -14,7 +14,7 @@
 //! - A voter gives a successor none before its own grant to the predecessor has run out, unless
 //!   that was given back (a manual failover) or the predecessor's process is proven dead: its
 //!   host refuses connections to the bus and to all ports for clients and no link of it stands, or
-//!   the operator said so. Another process with its id is no proof (`lives.rs`), and waits as well.
+//!   the operator said so. Another process with its id is no proof (`incarnations.rs`), and waits as well.
 //! - The first leave of an elected successor (`entering`, durable with the claim) must come from a
 //!   whole majority of the *others*: its shard's own voice was the predecessor's, who counted it
 //!   too. After that its own voice counts. So enough voters know the claim that the predecessor
@@ -44,9 +44,9 @@ use smallvec::SmallVec;
 use crate::event::{LinkId, Millis};
 use crate::mutant::Mutant;
 use crate::node::Node;
-use crate::peer::{Far, Kind, Peer};
+use crate::peer::{Kind, LinkPeer, Peer};
 use crate::ready::{LogLevel, Send};
-use crate::roll::Roll;
+use crate::sorted_map::SortedMap;
 use crate::votes::HOLD_OURS_MS;
 
 /// A primary asks so many times within the time of a lease.
@@ -86,9 +86,9 @@ impl Lease {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leases {
     /// As a primary: when the question was sent that this voter granted last.
-    grants: Roll<NodeId, Millis>,
+    grants: SortedMap<NodeId, Millis>,
     /// The same for those who take this node for the owner of its slots, granted or not.
-    known: Roll<NodeId, Millis>,
+    known: SortedMap<NodeId, Millis>,
     pub(crate) next_ask: Millis,
     /// Until when a majority, this node among them, takes it for the owner of its slots: as of the
     /// last look, for answers only prolong it, and whatever may shorten it is followed by a look.
@@ -105,7 +105,7 @@ pub(crate) struct Leases {
     /// As a primary that gave its leave back: until when it may still say what it has written.
     parting: Millis,
     /// As a voter: until when each primary may have my leave.
-    given: Roll<NodeId, Millis>,
+    given: SortedMap<NodeId, Millis>,
     /// How many voters there are, and when that was last seen. While slots have no owner (a
     /// replaced primary spoke before its successor did) it does not shrink, for a while.
     size: usize,
@@ -222,7 +222,7 @@ impl Node {
     }
 
     /// Until when so many of the other voters' answers hold together.
-    fn holds_until(&self, answers: &Roll<NodeId, Millis>, needed: usize) -> Millis {
+    fn holds_until(&self, answers: &SortedMap<NodeId, Millis>, needed: usize) -> Millis {
         let of_voters = answers.iter().filter(|(id, _)| self.slots.has_slots(**id));
         let mut sent: SmallVec<[Millis; 16]> = of_voters.map(|(_, sent)| *sent).collect();
         let Some(older) = sent.len().checked_sub(needed).filter(|_| needed > 0) else {
@@ -292,7 +292,7 @@ impl Node {
         match packet.step {
             Step::Ask => self.lease_asked(link, &packet),
             Step::Grant | Step::Know | Step::Here => {
-                if entry.far == Far::Member(packet.sender) {
+                if entry.far == LinkPeer::Member(packet.sender) {
                     self.lease_answered(&packet);
                     self.has_answered(packet.sender, true);
                 }
@@ -453,7 +453,7 @@ impl Node {
     /// while clients still reach it: what was granted to it is void only when their ports refuse
     /// as well. Nobody waits for the answer but its lease.
     pub(crate) fn knock(&mut self, id: NodeId) {
-        let knocks = self.links.values().any(|link| link.far == Far::Knock(id));
+        let knocks = self.links.values().any(|link| link.far == LinkPeer::Knock(id));
         if knocks || !self.leases.given.contains_key(&id) {
             return;
         }
@@ -463,7 +463,7 @@ impl Node {
         let ports: Vec<u16> = ports.collect();
         peer.ports_left = Some(ports.len()).filter(|count| *count > 0);
         for port in ports {
-            self.open(Far::Knock(id), SocketAddr::new(ip, port));
+            self.open(LinkPeer::Knock(id), SocketAddr::new(ip, port));
         }
     }
 
@@ -481,7 +481,7 @@ impl Node {
         let refuses = |peer: &Peer| peer.refused && peer.ports_left == Some(0);
         let refused = self.peers.get(&id).is_some_and(refuses);
         let speaks = self.links.values().any(|link| {
-            link.connected && matches!(link.far, Far::Inbound(Some(node)) if node == id)
+            link.connected && matches!(link.far, LinkPeer::Inbound(Some(node)) if node == id)
         });
         if refused && !speaks && self.link_of(id).is_none() {
             self.lease_is_over(id);

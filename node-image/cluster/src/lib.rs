@@ -21,58 +21,61 @@
 
 mod claims;
 pub mod command;
+mod compat;
 pub mod config;
-pub mod copy;
 pub mod counters;
+mod durability_gate;
 mod election;
 pub mod event;
 mod execute;
 mod failure;
+mod failure_detector;
+mod foreign_volume;
 mod forget;
-mod gate;
-pub mod handover;
 mod handshake;
 #[cfg(test)]
 mod harness;
 mod health;
 mod heartbeat;
 mod inbox;
+mod incarnations;
 pub mod lease;
 mod links;
-mod lives;
 mod manual_failover;
+mod migration_outcome;
 pub mod mutant;
 pub mod node;
 pub mod nodes_conf;
-mod outcome;
 mod ownership;
 mod peer;
-#[cfg(test)]
-mod promises;
-mod published;
-mod pulse;
+mod pubsub;
 pub mod ready;
+pub mod replica_data;
 mod replica_migration;
 mod retention;
 mod rng;
-mod roll;
 pub mod route;
-mod stranger;
+pub mod slot_handoff;
+mod sorted_map;
+#[cfg(test)]
+mod tests;
 pub mod transit;
 mod view;
 mod votes;
 mod witness;
 
 pub use command::{ClusterCommand, FailoverKind, Reply, SlotChange};
-pub use config::{Config, Door, EndpointType, Ports, host_and_port};
-pub use copy::{DataCopy, Held};
+#[doc(hidden)]
+pub use compat::*;
+pub use config::{ClientListener, Config, EndpointType, Ports, host_and_port};
 pub use counters::{Counters, PacketCounters};
 pub use event::{CommandFacts, Event, LinkId, Millis, ReplicationFacts, Ticket, Token};
 pub use lease::Lease;
 pub use node::Node;
 pub use ready::{
-    Answer, Connect, HandOver, LogLevel, LogLine, Pause, Persist, Published, Ready, Resolve,
-    RoleChange, Send,
+    Answer, Connect, LogLevel, LogLine, Pause, Persist, Published, Ready, Resolve, RoleChange,
+    Send, SwitchoverResult,
 };
+pub use replica_data::{DataCopy, SyncRecord};
 pub use route::{Access, Down, Presence, Route, RoutedNode, SlotMap};
 pub use transit::{Leaving, Transit, TransitChange};

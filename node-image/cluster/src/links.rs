@@ -12,9 +12,9 @@ use holdfast_wire::bus::{Body, Header, Packet, encode, flags};
 use holdfast_wire::id::NodeId;
 
 use crate::event::{LinkId, Ticket};
-use crate::lives::introduction;
+use crate::incarnations::introduction;
 use crate::node::Node;
-use crate::peer::{Far, Link};
+use crate::peer::{Link, LinkPeer};
 use crate::ready::{Connect, Resolve, Send};
 
 /// How long after a failed connection the next one is tried.
@@ -25,7 +25,7 @@ const RESOLVE_AGAIN_MS: u64 = 1000;
 impl Node {
     pub(crate) fn accepted(&mut self, link: LinkId, peer_ip: IpAddr, local_ip: IpAddr) {
         let entry = Link {
-            far: Far::Inbound(None),
+            far: LinkPeer::Inbound(None),
             peer_ip,
             local_ip: Some(local_ip),
             created: self.now,
@@ -41,21 +41,21 @@ impl Node {
     /// that is what decides how much the link may ask of us.
     pub fn is_of_member(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| match link.far {
-            Far::Member(_) => true,
-            Far::Inbound(_) | Far::Handshake(_) => {
+            LinkPeer::Member(_) => true,
+            LinkPeer::Inbound(_) | LinkPeer::Handshake(_) => {
                 link.spoke.is_some_and(|id| self.peers.contains_key(&id))
             }
-            Far::Knock(_) => false,
+            LinkPeer::Knock(_) => false,
         })
     }
 
     /// The links with a member on the far side: those that this node opened, or those that the
     /// member did.
     pub fn links_with(&self, member: NodeId, inbound: bool) -> Vec<LinkId> {
-        let is_wanted = |far: &Far| match far {
-            Far::Member(id) => !inbound && *id == member,
-            Far::Inbound(id) => inbound && *id == Some(member),
-            Far::Handshake(_) | Far::Knock(_) => false,
+        let is_wanted = |far: &LinkPeer| match far {
+            LinkPeer::Member(id) => !inbound && *id == member,
+            LinkPeer::Inbound(id) => inbound && *id == Some(member),
+            LinkPeer::Handshake(_) | LinkPeer::Knock(_) => false,
         };
         self.links.iter().filter(|(_, link)| is_wanted(&link.far)).map(|(id, _)| *id).collect()
     }
@@ -70,7 +70,7 @@ impl Node {
             .filter_map(|(id, peer)| Some((*id, SocketAddr::new(peer.ip?, peer.bus_port))))
             .collect();
         for (id, address) in members {
-            let link = self.open(Far::Member(id), address);
+            let link = self.open(LinkPeer::Member(id), address);
             if let Some(peer) = self.peers.get_mut(&id) {
                 peer.link = Some(link);
                 peer.next_connect = now.plus(RECONNECT_MS);
@@ -83,7 +83,7 @@ impl Node {
             .map(|(address, _)| *address)
             .collect();
         for address in handshakes {
-            let link = self.open(Far::Handshake(address), address);
+            let link = self.open(LinkPeer::Handshake(address), address);
             if let Some(handshake) = self.handshakes.get_mut(&address) {
                 handshake.link = Some(link);
                 handshake.next_connect = now.plus(RECONNECT_MS);
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn open(&mut self, far: Far, address: SocketAddr) -> LinkId {
+    pub(crate) fn open(&mut self, far: LinkPeer, address: SocketAddr) -> LinkId {
         self.links_opened += 1;
         let link = LinkId::outbound(self.links_opened);
         let entry = Link {
@@ -106,7 +106,7 @@ impl Node {
         };
         self.links.insert(link, entry);
         let hostname = match far {
-            Far::Member(id) => self.peers.get(&id).map(|peer| peer.hostname.clone()),
+            LinkPeer::Member(id) => self.peers.get(&id).map(|peer| peer.hostname.clone()),
             _ => None,
         };
         let hostname = hostname.unwrap_or_default();
@@ -122,11 +122,11 @@ impl Node {
         entry.local_ip = Some(local_ip);
         let far = entry.far;
         match far {
-            Far::Inbound(_) => {}
+            LinkPeer::Inbound(_) => {}
             // Somebody is there, and has nothing to hear from us.
-            Far::Knock(_) => self.close(link),
-            Far::Handshake(address) => self.greet(link, address),
-            Far::Member(id) => {
+            LinkPeer::Knock(_) => self.close(link),
+            LinkPeer::Handshake(address) => self.greet(link, address),
+            LinkPeer::Member(id) => {
                 // The clock of an unanswered ping goes on across connections.
                 let pending = self.peers.get(&id).and_then(|peer| peer.ping_sent);
                 self.ping(id);
@@ -141,14 +141,14 @@ impl Node {
         let Some(entry) = self.links.remove(&link) else { return };
         self.unlinked(link, entry.far);
         match (entry.far, refused) {
-            (Far::Member(id), true) => {
+            (LinkPeer::Member(id), true) => {
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.refused = true;
                 }
                 self.knock(id);
                 self.suspect_refused(id);
             }
-            (Far::Knock(id), true) => self.port_refused(id),
+            (LinkPeer::Knock(id), true) => self.port_refused(id),
             _ => {}
         }
     }
@@ -162,10 +162,10 @@ impl Node {
     pub(crate) fn closed(&mut self, link: LinkId, reset: bool) {
         let Some(entry) = self.links.remove(&link) else { return };
         self.unlinked(link, entry.far);
-        if let Far::Inbound(Some(id)) = entry.far {
+        if let LinkPeer::Inbound(Some(id)) = entry.far {
             self.lease_of_the_dead(id);
         }
-        if let (Far::Member(id), true) = (entry.far, reset) {
+        if let (LinkPeer::Member(id), true) = (entry.far, reset) {
             // The peer's host ended it: knock at once, for a refusal will tell that it is dead.
             if let Some(peer) = self.peers.get_mut(&id) {
                 peer.next_connect = self.now;
@@ -175,16 +175,16 @@ impl Node {
     }
 
     /// A member or a handshake lost its link; its ping stays unanswered.
-    fn unlinked(&mut self, link: LinkId, far: Far) {
+    fn unlinked(&mut self, link: LinkId, far: LinkPeer) {
         let now = self.now;
         match far {
-            Far::Inbound(_) | Far::Knock(_) => {}
-            Far::Handshake(address) => {
+            LinkPeer::Inbound(_) | LinkPeer::Knock(_) => {}
+            LinkPeer::Handshake(address) => {
                 if let Some(handshake) = self.handshakes.get_mut(&address) {
                     handshake.link = handshake.link.filter(|current| *current != link);
                 }
             }
-            Far::Member(id) => {
+            LinkPeer::Member(id) => {
                 let Some(peer) = self.peers.get_mut(&id) else { return };
                 if peer.link == Some(link) {
                     peer.link = None;

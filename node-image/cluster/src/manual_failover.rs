@@ -23,7 +23,7 @@ use crate::command::{FailoverKind, Reply};
 use crate::event::{Millis, Token};
 use crate::node::Node;
 use crate::peer::Kind;
-use crate::ready::{HandOver, LogLevel, Pause};
+use crate::ready::{LogLevel, Pause, SwitchoverResult};
 
 /// How long a manual failover may take.
 const TIMEOUT_MS: u64 = 5000;
@@ -52,7 +52,7 @@ pub(crate) struct ManualFailover {
 
 /// A primary on its way out.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Leaving {
+pub(crate) struct Shutdown {
     pub(crate) deadline: Millis,
     asked: Option<(NodeId, Millis)>,
 }
@@ -198,7 +198,7 @@ impl Node {
 
     /// SIGTERM.
     pub(crate) fn leave(&mut self, deadline_ms: u64) {
-        self.leaving = Some(Leaving { deadline: self.now.plus(deadline_ms), asked: None });
+        self.leaving = Some(Shutdown { deadline: self.now.plus(deadline_ms), asked: None });
     }
 
     pub(crate) fn step_leaving(&mut self) {
@@ -207,22 +207,22 @@ impl Node {
             return;
         }
         if !self.is_primary() || !self.slots.has_slots(self.id) {
-            self.finish_leaving(HandOver::Done);
+            self.finish_leaving(SwitchoverResult::Done);
             return;
         }
         let waiting = leaving.asked.is_some_and(|(_, at)| self.now.since(at) < ASK_AGAIN_MS);
         let hopeless = self.possible_heirs().next().is_none();
         if self.now >= leaving.deadline || hopeless || self.lame {
-            self.finish_leaving(HandOver::Failed);
+            self.finish_leaving(SwitchoverResult::Failed);
         } else if !waiting && self.manual.ends.is_none() && !self.must_keep_epoch() {
             self.ask_heir();
         }
     }
 
-    fn finish_leaving(&mut self, end: HandOver) {
+    fn finish_leaving(&mut self, end: SwitchoverResult) {
         let text = match end {
-            HandOver::Done => "Hand-over: this node owns no slots any more.",
-            HandOver::Failed => "Hand-over: no replica could take over.",
+            SwitchoverResult::Done => "Hand-over: this node owns no slots any more.",
+            SwitchoverResult::Failed => "Hand-over: no replica could take over.",
         };
         self.log(LogLevel::Notice, text.to_owned());
         self.leaving = None;

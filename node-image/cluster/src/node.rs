@@ -6,7 +6,7 @@
 //!   event -> dispatch -> follow_up -> seal (persist, routing, role) -> Ready
 //!
 //! Not known here: anything about the world but what events tell, and what may be said before it
-//! is durable (`gate.rs`).
+//! is durable (`durability_gate.rs`).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,26 +16,26 @@ use holdfast_wire::bus::lease;
 use holdfast_wire::id::{ClusterId, NodeId, ShardId};
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use crate::config::{Config, Door};
-use crate::copy::Reigns;
+use crate::config::{ClientListener, Config};
 use crate::counters::Counters;
+use crate::durability_gate::Announced;
 use crate::election::{Election, LastVote};
 use crate::event::{Event, LinkId, Millis, ReplicationFacts, Ticket};
 use crate::failure::Suspicions;
-use crate::gate::Told;
+use crate::failure_detector::{MembershipGrowth, ProbeClock};
 use crate::health::Health;
 use crate::lease::Leases;
-use crate::manual_failover::{Leaving, ManualFailover};
+use crate::manual_failover::{ManualFailover, Shutdown};
+use crate::migration_outcome::Outcomes;
 use crate::mutant::Mutant;
 use crate::nodes_conf::{self, Saved};
-use crate::outcome::Outcomes;
 use crate::ownership::Ownership;
 use crate::peer::{Handshake, Link, Peer};
-use crate::pulse::{Awake, Growth};
 use crate::ready::{LogLevel, LogLine, Ready, RoleChange};
+use crate::replica_data::Terms;
 use crate::rng::Rng;
-use crate::roll::Roll;
 use crate::route::SlotMap;
+use crate::sorted_map::SortedMap;
 use crate::transit::Transit;
 
 /// How often periodic work runs.
@@ -46,13 +46,13 @@ pub(crate) const CRON_MS: u64 = 100;
 pub struct Node {
     pub(crate) config: Config,
     pub(crate) id: NodeId,
-    /// The cluster that its volume belongs to; see `stranger.rs`.
+    /// The cluster that its volume belongs to; see `foreign_volume.rs`.
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) shard: ShardId,
     pub(crate) rng: Rng,
     pub(crate) now: Millis,
-    pub(crate) awake: Awake,
-    pub(crate) growth: Growth,
+    pub(crate) awake: ProbeClock,
+    pub(crate) growth: MembershipGrowth,
     pub(crate) started: Option<Millis>,
     pub(crate) next_cron: Millis,
     pub(crate) cron_runs: u64,
@@ -60,13 +60,13 @@ pub struct Node {
 
     /// Our own address, when told or learned from a connection.
     pub(crate) ip: Option<IpAddr>,
-    pub(crate) peers: Roll<NodeId, Peer>,
+    pub(crate) peers: SortedMap<NodeId, Peer>,
     pub(crate) handshakes: BTreeMap<SocketAddr, Handshake>,
-    pub(crate) links: Roll<LinkId, Link>,
+    pub(crate) links: SortedMap<LinkId, Link>,
     pub(crate) links_opened: u64,
     /// Somebody has joined of whom the others have not been told.
     pub(crate) has_newcomers: bool,
-    /// Some link may lead to a process that does not speak for its node; see `lives.rs`.
+    /// Some link may lead to a process that does not speak for its node; see `incarnations.rs`.
     pub(crate) has_unheard_lives: bool,
     pub(crate) suspicions: Suspicions,
     /// Ids that must not come back by gossip, and until when.
@@ -87,7 +87,7 @@ pub struct Node {
     pub(crate) migrate_to: bool,
 
     pub(crate) facts: ReplicationFacts,
-    pub(crate) reigns: Reigns,
+    pub(crate) reigns: Terms,
     pub(crate) lame: bool,
     /// Slots were on record at the start, so clients may hold an older view than ours.
     pub(crate) had_slots_at_start: bool,
@@ -95,7 +95,7 @@ pub struct Node {
     pub(crate) leases: Leases,
     pub(crate) election: Election,
     pub(crate) manual: ManualFailover,
-    pub(crate) leaving: Option<Leaving>,
+    pub(crate) leaving: Option<Shutdown>,
     pub(crate) counters: Counters,
 
     pub(crate) save: bool,
@@ -106,7 +106,7 @@ pub struct Node {
     pub(crate) ticket: Ticket,
     pub(crate) durable: Ticket,
     pub(crate) disk_failed: Option<Millis>,
-    pub(crate) told: Option<Told>,
+    pub(crate) told: Option<Announced>,
     routing: Arc<SlotMap>,
     role: Option<RoleChange>,
     /// Until then a sign of life is followed by nothing that time has brought.
@@ -139,15 +139,15 @@ impl Node {
             shard,
             rng,
             now: Millis::default(),
-            awake: Awake::default(),
-            growth: Growth::default(),
+            awake: ProbeClock::default(),
+            growth: MembershipGrowth::default(),
             started: None,
             next_cron: Millis::default(),
             cron_runs: 0,
             out: Ready::default(),
             peers: saved.peers,
             handshakes: BTreeMap::new(),
-            links: Roll::default(),
+            links: SortedMap::default(),
             links_opened: 0,
             has_newcomers: false,
             has_unheard_lives: false,
@@ -166,7 +166,7 @@ impl Node {
             last_vote: None,
             migrate_to: false,
             facts: ReplicationFacts::default(),
-            reigns: Reigns::of(saved.has_foreign_data),
+            reigns: Terms::of(saved.has_foreign_data),
             lame: false,
             health: Health::default(),
             leases: Leases::of(saved.entering),
@@ -345,7 +345,7 @@ impl Node {
             None => RoleChange::Primary { reign },
             Some(id) => {
                 let peer = self.peers.get(&id);
-                let door = Door { secured: self.config.tls_replication, external: false };
+                let door = ClientListener { secured: self.config.tls_replication, external: false };
                 RoleChange::ReplicaOf {
                     id,
                     ip: peer.and_then(|peer| peer.ip),

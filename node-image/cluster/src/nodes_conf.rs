@@ -6,7 +6,7 @@
 //!        <epoch> <link state> <slot or range>... [<slot>->-<id>]... [<slot>-<-<id>]...
 //!   vars currentEpoch <n> lastVoteEpoch <n>... clusterId <id> edition <n>
 //!
-//! The cluster id says whose the volume is (`stranger.rs`). Editions count the texts of a node, so
+//! The cluster id says whose the volume is (`foreign_volume.rs`). Editions count the texts of a node, so
 //! that of two of them the newer is known.
 //!
 //! What changes all the time and is worthless after a restart (times, suspicions, link states) is
@@ -25,7 +25,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ownership::Ownership;
 use crate::peer::Peer;
-use crate::roll::Roll;
+use crate::sorted_map::SortedMap;
 use crate::transit::Transit;
 
 /// The text is not a nodes.conf.
@@ -47,7 +47,7 @@ pub(crate) struct Saved {
     pub(crate) config_epoch: u64,
     pub(crate) current_epoch: u64,
     pub(crate) last_vote_epoch: u64,
-    pub(crate) peers: Roll<NodeId, Peer>,
+    pub(crate) peers: SortedMap<NodeId, Peer>,
     pub(crate) slots: Ownership,
     pub(crate) migrating: BTreeMap<Slot, NodeId>,
     pub(crate) importing: BTreeMap<Slot, NodeId>,

@@ -13,12 +13,12 @@
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
-use crate::roll::Roll;
+use crate::sorted_map::SortedMap;
 
 /// The table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ownership {
-    owned: Roll<NodeId, SlotSet>,
+    owned: SortedMap<NodeId, SlotSet>,
     assigned: u16,
 }
 

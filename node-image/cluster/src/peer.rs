@@ -10,7 +10,7 @@ use holdfast_wire::bus::flags;
 use holdfast_wire::id::{BootId, NodeId, ShardId};
 
 use crate::event::{LinkId, Millis};
-use crate::pulse::Pulse;
+use crate::failure_detector::PeerTiming;
 use crate::witness::Unanswered;
 
 /// Whether a peer is of our own kind.
@@ -89,7 +89,7 @@ pub(crate) struct Peer {
     /// The replica of it that we voted for last, and when.
     pub(crate) voted: Option<(NodeId, Millis)>,
     pub(crate) orphan_since: Option<Millis>,
-    pub(crate) pulse: Pulse,
+    pub(crate) pulse: PeerTiming,
     /// When our last suspicion of it ended.
     pub(crate) cleared: Option<Millis>,
 }
@@ -125,7 +125,7 @@ impl Peer {
 
 /// Whom a link leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Far {
+pub(crate) enum LinkPeer {
     /// The peer opened it; the node that spoke on it, once one that we know did.
     Inbound(Option<NodeId>),
     /// We opened it to a member.
@@ -139,14 +139,14 @@ pub(crate) enum Far {
 /// A connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
-    pub(crate) far: Far,
+    pub(crate) far: LinkPeer,
     pub(crate) peer_ip: IpAddr,
     pub(crate) local_ip: Option<IpAddr>,
     pub(crate) created: Millis,
     pub(crate) connected: bool,
     /// Who sent the last packet from our cluster, member or not.
     pub(crate) spoke: Option<NodeId>,
-    /// The process at the far side, once it has told its cluster id here; see `lives.rs`.
+    /// The process at the far side, once it has told its cluster id here; see `incarnations.rs`.
     pub(crate) boot: Option<BootId>,
     /// The far side was told ours.
     pub(crate) introduced: bool,

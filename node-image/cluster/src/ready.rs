@@ -14,6 +14,9 @@ use crate::event::{LinkId, Millis, Ticket, Token};
 use crate::lease::Lease;
 use crate::route::SlotMap;
 
+#[doc(hidden)]
+pub use crate::compat::HandOver;
+
 /// What to do now.
 #[derive(Debug, Default)]
 pub struct Ready {
@@ -47,7 +50,7 @@ pub struct Ready {
     /// Messages that peers published, for local subscribers.
     pub published: Vec<Published>,
     /// The hand-over that `Event::Leave` asked for came to its end.
-    pub hand_over: Option<HandOver>,
+    pub hand_over: Option<SwitchoverResult>,
     /// CLUSTER RESET of a replica: delete all keys.
     pub flush_all: bool,
     /// Lines for the log.
@@ -104,7 +107,7 @@ pub struct Resolve {
 pub enum RoleChange {
     /// It follows nobody.
     Primary {
-        /// Number of the reign, for [`crate::Held`].
+        /// Number of the reign, for [`crate::SyncRecord`].
         reign: u64,
     },
     /// It follows a primary.
@@ -117,7 +120,7 @@ pub enum RoleChange {
         port: u16,
         /// The host name that it announced; empty for none.
         hostname: String,
-        /// Number of the reign, for [`crate::Held`]; another address of the same primary is no
+        /// Number of the reign, for [`crate::SyncRecord`]; another address of the same primary is no
         /// new one.
         reign: u64,
     },
@@ -159,7 +162,7 @@ pub struct Published {
 
 /// How a hand-over ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HandOver {
+pub enum SwitchoverResult {
     /// This node owns no slot any more (or never did): another one serves.
     Done,
     /// No replica could take over in time.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
-use crate::config::{Door, Ports};
+use crate::config::{ClientListener, Ports};
 use crate::transit::Transit;
 
 /// A node as clients are sent to it.
@@ -35,7 +35,7 @@ pub struct RoutedNode {
 
 impl RoutedNode {
     /// What a redirection names, as `host:port`, to a client that came in by this door.
-    pub fn address(&self, door: Door) -> String {
+    pub fn address(&self, door: ClientListener) -> String {
         match door.outer(&self.external) {
             Some((host, port)) => format!("{host}:{port}"),
             None => format!("{}:{}", self.host, self.ports.like(door)),
@@ -101,7 +101,7 @@ pub enum Route<'a> {
 
 impl Route<'_> {
     /// The error that the client gets, without the leading `-`; `None` for [`Route::Here`].
-    pub fn error(&self, slot: Slot, door: Door) -> Option<String> {
+    pub fn error(&self, slot: Slot, door: ClientListener) -> Option<String> {
         Some(match self {
             Self::Here => return None,
             Self::Moved(node) => format!("MOVED {slot} {}", node.address(door)),
@@ -334,7 +334,7 @@ mod tests {
     };
 
     fn error(map: &SlotMap, slot: u16, access: Access, presence: Presence) -> Option<String> {
-        map.route(Slot(slot), access, || presence).error(Slot(slot), Door::default())
+        map.route(Slot(slot), access, || presence).error(Slot(slot), ClientListener::default())
     }
 
     #[test]

@@ -7,15 +7,15 @@ use holdfast_wire::slot::{SLOTS, Slot};
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
 
 use crate::command::{Endpoint, LinkLine, Shard, ShardNode, SlotRange};
-use crate::config::{Config, Door, EndpointType, Ports};
+use crate::config::{ClientListener, Config, EndpointType, Ports};
 use crate::lease::Lease;
 use crate::node::Node;
 use crate::nodes_conf::{motion_words, slot_words};
-use crate::peer::{Far, Peer};
+use crate::peer::{LinkPeer, Peer};
 use crate::route::{RoutedNode, SlotMap};
 
 /// A node, ourselves included, as a view shows it.
-struct Shown<'a> {
+struct NodeView<'a> {
     id: NodeId,
     ip: String,
     hostname: &'a str,
@@ -25,14 +25,14 @@ struct Shown<'a> {
 }
 
 impl Node {
-    fn shown(&self, id: NodeId) -> Option<Shown<'_>> {
+    fn shown(&self, id: NodeId) -> Option<NodeView<'_>> {
         if id == self.id {
             let ip = self.ip.map(|ip| ip.to_string()).unwrap_or_default();
             let Config { hostname, ports, external, .. } = &self.config;
-            return Some(Shown { id, ip, hostname, ports: *ports, external, peer: None });
+            return Some(NodeView { id, ip, hostname, ports: *ports, external, peer: None });
         }
         let peer = self.peers.get(&id)?;
-        Some(Shown {
+        Some(NodeView {
             id,
             ip: peer.ip.map(|ip| ip.to_string()).unwrap_or_default(),
             hostname: &peer.hostname,
@@ -53,7 +53,7 @@ impl Node {
     }
 
     /// The host that clients are told; none for "the one that you used".
-    fn endpoint(&self, shown: &Shown<'_>) -> Option<String> {
+    fn endpoint(&self, shown: &NodeView<'_>) -> Option<String> {
         match self.config.endpoint_type {
             EndpointType::Ip => Some(shown.ip.clone()),
             EndpointType::Hostname if shown.hostname.is_empty() => Some("?".to_owned()),
@@ -103,7 +103,7 @@ impl Node {
     }
 
     /// `CLUSTER NODES`, for a client that came in by this door.
-    pub(crate) fn nodes_text(&self, door: Door) -> String {
+    pub(crate) fn nodes_text(&self, door: ClientListener) -> String {
         let mut text = self.own_line(door);
         for id in self.peers.keys() {
             text += &self.peer_line(*id, door);
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// The second word of a line: `host:port@bus-port`, and the host name behind a comma.
-    fn address_word(&self, id: NodeId, bus_port: u16, door: Door) -> String {
+    fn address_word(&self, id: NodeId, bus_port: u16, door: ClientListener) -> String {
         let Some(shown) = self.shown(id) else { return String::new() };
         if let Some((host, port)) = door.outer(shown.external) {
             return format!("{host}:{port}@{bus_port}");
@@ -133,7 +133,7 @@ impl Node {
     }
 
     /// Our own line, with a line end.
-    pub(crate) fn own_line(&self, door: Door) -> String {
+    pub(crate) fn own_line(&self, door: ClientListener) -> String {
         let role = if self.is_primary() { "master" } else { "slave" };
         let no_failover = if self.config.replica_no_failover { ",nofailover" } else { "" };
         format!(
@@ -149,7 +149,7 @@ impl Node {
     }
 
     /// The line of a member, with a line end; empty when it is none.
-    pub(crate) fn peer_line(&self, id: NodeId, door: Door) -> String {
+    pub(crate) fn peer_line(&self, id: NodeId, door: ClientListener) -> String {
         let Some(peer) = self.peers.get(&id) else { return String::new() };
         let mut flags = if peer.is_replica { "slave".to_owned() } else { "master".to_owned() };
         for (word, when) in [
@@ -176,7 +176,7 @@ impl Node {
     }
 
     /// `CLUSTER SLOTS`, for a client that came in by this door.
-    pub(crate) fn slot_ranges(&self, door: Door) -> Vec<SlotRange> {
+    pub(crate) fn slot_ranges(&self, door: ClientListener) -> Vec<SlotRange> {
         let mut ranges = Vec::new();
         for (owner, slots) in self.slots.iter() {
             let replicas = self.replicas_of(owner).into_iter();
@@ -194,7 +194,7 @@ impl Node {
         ranges
     }
 
-    fn endpoint_entry(&self, shown: &Shown<'_>, door: Door) -> Endpoint {
+    fn endpoint_entry(&self, shown: &NodeView<'_>, door: ClientListener) -> Endpoint {
         let mut metadata = Vec::new();
         if let Some((host, port)) = door.outer(shown.external) {
             return Endpoint { host: Some(host.to_owned()), port, id: shown.id, metadata };
@@ -223,7 +223,7 @@ impl Node {
     }
 
     /// `CLUSTER SHARDS`, for a client that came in by this door.
-    pub(crate) fn shards(&self, door: Door) -> Vec<Shard> {
+    pub(crate) fn shards(&self, door: ClientListener) -> Vec<Shard> {
         let mut primaries: Vec<_> =
             self.peers.iter().filter(|(_, peer)| !peer.is_replica).map(|(id, _)| *id).collect();
         primaries.extend(self.is_primary().then_some(self.id));
@@ -240,7 +240,7 @@ impl Node {
         primaries.into_iter().map(shard).collect()
     }
 
-    fn shard_node(&self, shown: &Shown<'_>, door: Door) -> ShardNode {
+    fn shard_node(&self, shown: &NodeView<'_>, door: ClientListener) -> ShardNode {
         let replica = shown.peer.map_or(self.primary.is_some(), |peer| peer.is_replica);
         let offset = shown.peer.map_or_else(|| self.own_offset(), |peer| peer.offset);
         let health = match shown.peer {
@@ -284,7 +284,7 @@ impl Node {
             link,
         };
         let outbound = self.links.iter().filter_map(|(id, link)| match link.far {
-            Far::Member(node) if link.connected => Some(line(*id, node, link.created, "to")),
+            LinkPeer::Member(node) if link.connected => Some(line(*id, node, link.created, "to")),
             _ => None,
         });
         let inbound = self.inbound_links().map(|(id, node, at)| line(id, node, at, "from"));

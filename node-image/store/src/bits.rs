@@ -56,7 +56,7 @@ fn mask_of(at: u64) -> u8 {
 
 /// The number of set bits from `first` to `last`, both counted.
 pub fn count(bytes: &[u8], first: u64, last: u64) -> u64 {
-    let Some(Cut { head, middle, tail, .. }) = cut(bytes, first, last) else { return 0 };
+    let Some(BitRange { head, middle, tail, .. }) = cut(bytes, first, last) else { return 0 };
     let (words, rest) = middle.as_chunks::<WORD_BYTES>();
     let (rows, words) = words.as_chunks::<LANES>();
     let (blocks, rows) = rows.as_chunks::<8>();
@@ -121,7 +121,7 @@ pub fn position(bytes: &[u8], wanted: bool, first: u64, last: u64) -> Option<u64
 }
 
 /// A range of bits: two bytes of which only a part counts, and whole bytes between them.
-struct Cut<'a> {
+struct BitRange<'a> {
     head: u8,
     head_mask: u8,
     middle: &'a [u8],
@@ -130,7 +130,7 @@ struct Cut<'a> {
 }
 
 /// `None` for a range that is empty or reaches beyond the end.
-fn cut(bytes: &[u8], first: u64, last: u64) -> Option<Cut<'_>> {
+fn cut(bytes: &[u8], first: u64, last: u64) -> Option<BitRange<'_>> {
     let from = usize::try_from(first / 8).ok()?;
     let to = usize::try_from(last / 8).ok()?;
     if first > last || to >= bytes.len() {
@@ -141,9 +141,9 @@ fn cut(bytes: &[u8], first: u64, last: u64) -> Option<Cut<'_>> {
     if from == to {
         head_mask &= end_mask;
         let head = bytes.get(from)? & head_mask;
-        return Some(Cut { head, head_mask, middle: &[], tail: 0, tail_mask: 0 });
+        return Some(BitRange { head, head_mask, middle: &[], tail: 0, tail_mask: 0 });
     }
-    Some(Cut {
+    Some(BitRange {
         head: bytes.get(from)? & head_mask,
         head_mask,
         middle: bytes.get(from + 1..to)?,

@@ -13,7 +13,7 @@
 //! An [`Entry`] is a pointer. Its upper 16 bits, which no address of a process uses, hold a tag of
 //! the key's hash: a table compares tags before it follows a pointer.
 //!
-//! The cut number tells during which cut the entry was last written; `cut.rs` says what follows
+//! The cut number tells during which cut the entry was last written; `snapshot.rs` says what follows
 //! from it. The header is an atomic only so that a read can note itself through a shared
 //! reference; no second thread ever looks at it.
 //!
@@ -30,16 +30,16 @@ use crate::string::{StringValue, TextForm};
 use crate::table::NEVER;
 use crate::value::Value;
 
-mod due;
-mod fresh;
+mod deadline;
+mod new_value;
 mod overwrite;
 
-pub(crate) use fresh::Fresh;
+pub(crate) use new_value::NewValue;
 
 /// The longest string that lies in its entry.
 pub(crate) const INLINE_BYTES_MAX: usize = 128;
 
-/// Cut numbers have so many bits; see `cut.rs` for how they are compared.
+/// Cut numbers have so many bits; see `snapshot.rs` for how they are compared.
 pub(crate) const CUT_BITS: u32 = 20;
 
 const ACCESS_MASK: u64 = (1 << 24) - 1;
@@ -138,7 +138,7 @@ unsafe impl Sync for Entry where Value: Sync {}
 
 impl Entry {
     /// An entry of its own.
-    pub(crate) fn new(key: &[u8], fresh: Fresh<'_>, deadline_ms: i64, hash: u32) -> Self {
+    pub(crate) fn new(key: &[u8], fresh: NewValue<'_>, deadline_ms: i64, hash: u32) -> Self {
         let mut header = fresh.form() << FORM_AT | (fresh.text_len() as u64) << TEXT_LEN_AT;
         match u8::try_from(key.len()) {
             Ok(len) => header |= u64::from(len) << KEY_LEN_AT,
@@ -301,12 +301,12 @@ impl Entry {
             return;
         }
         let mut value = self.take_value();
-        self.rebuild(Fresh::of(&mut value), deadline_ms);
+        self.rebuild(NewValue::of(&mut value), deadline_ms);
     }
 
     /// Puts something else in the place of what it holds: the old value, unless it was overwritten.
-    pub(crate) fn replace(&mut self, fresh: Fresh<'_>) -> Option<Value> {
-        if matches!(fresh, Fresh::Long(text) if self.overwrite(text)) {
+    pub(crate) fn replace(&mut self, fresh: NewValue<'_>) -> Option<Value> {
+        if matches!(fresh, NewValue::Long(text) if self.overwrite(text)) {
             return None;
         }
         let header = self.header();
@@ -344,7 +344,7 @@ impl Entry {
     }
 
     /// Makes the entry anew with the same key, tag, cut and access.
-    fn rebuild(&mut self, fresh: Fresh<'_>, deadline_ms: i64) {
+    fn rebuild(&mut self, fresh: NewValue<'_>, deadline_ms: i64) {
         let hash = (self.tag() as u32) << 16;
         let rebuilt = Self::new(self.key(), fresh, deadline_ms, hash);
         rebuilt.set_cut(self.cut());
@@ -409,20 +409,20 @@ fn bytes_of(bytes: &[u8]) -> NonNull<u8> {
 /// # Safety
 /// `parts` must be those of an allocation at `memory` for the form and the length of `fresh`, and
 /// what was there must not need to be dropped.
-unsafe fn write_fresh(memory: NonNull<u8>, parts: Parts, fresh: Fresh<'_>) {
+unsafe fn write_fresh(memory: NonNull<u8>, parts: Parts, fresh: NewValue<'_>) {
     // SAFETY: the caller vouches for the room; the fixed part is aligned to words by `Parts`, and
     // a borrowed text never lies in an entry that is being written.
     unsafe {
         match fresh {
-            Fresh::Int(number) => memory.add(parts.fixed).cast::<i64>().write(number),
-            Fresh::Text(text, _) => {
+            NewValue::Int(number) => memory.add(parts.fixed).cast::<i64>().write(number),
+            NewValue::Text(text, _) => {
                 memory.add(parts.text).copy_from_nonoverlapping(bytes_of(text), text.len());
             }
-            Fresh::Long(text) => {
+            NewValue::Long(text) => {
                 let value = StringValue::verbatim(text).into();
                 memory.add(parts.fixed).cast::<Value>().write(value);
             }
-            Fresh::Value(value) => memory.add(parts.fixed).cast::<Value>().write(value),
+            NewValue::Value(value) => memory.add(parts.fixed).cast::<Value>().write(value),
         }
     }
 }
@@ -446,11 +446,11 @@ impl Clone for Entry {
     fn clone(&self) -> Self {
         let mut value;
         let fresh = match self.content() {
-            Content::Int(number) => Fresh::Int(number),
-            Content::Text(text, form) => Fresh::Text(text, form),
+            Content::Int(number) => NewValue::Int(number),
+            Content::Text(text, form) => NewValue::Text(text, form),
             Content::Value(stored) => {
                 value = stored.clone();
-                Fresh::Value(std::mem::replace(&mut value, Value::String(StringValue::Int(0))))
+                NewValue::Value(std::mem::replace(&mut value, Value::String(StringValue::Int(0))))
             }
         };
         let hash = (self.tag() as u32) << 16;

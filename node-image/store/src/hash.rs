@@ -27,10 +27,10 @@ use crate::{
     heap,
     limits::{HashSeed, Limits},
     packed::Packed,
+    packed_element::{EncodedElement, PackedElement},
     string::Text,
     table::{Item, NEVER, Table},
     value::Encoding,
-    word::{Word, Written},
 };
 
 mod view;
@@ -156,12 +156,12 @@ impl Default for Hash {
 }
 
 /// The fields of a block with their values.
-fn pairs(packed: &Packed) -> impl Iterator<Item = (Word<'_>, Word<'_>)> {
+fn pairs(packed: &Packed) -> impl Iterator<Item = (PackedElement<'_>, PackedElement<'_>)> {
     let mut words = packed.iter().map(|(_, word)| word);
     std::iter::from_fn(move || Some((words.next()?, words.next()?)))
 }
 
-fn shown<'a>((name, value): (Word<'a>, Word<'a>)) -> Timed<'a> {
+fn shown<'a>((name, value): (PackedElement<'a>, PackedElement<'a>)) -> Timed<'a> {
     (name.text(), value.text(), None)
 }
 
@@ -242,7 +242,7 @@ impl Hash {
         match &self.form {
             Form::Small(packed) => {
                 let place = packed.behind(packed.find(name, 2)?, 1)?;
-                packed.word(place).map(Word::text)
+                packed.word(place).map(PackedElement::text)
             }
             Form::Large(large) => large.find(name).map(Field::value),
         }
@@ -333,7 +333,7 @@ impl Hash {
         }
         let new = match &mut self.form {
             Form::Small(packed) => {
-                let (name, value) = (Written::of(name), Written::of(value));
+                let (name, value) = (EncodedElement::of(name), EncodedElement::of(value));
                 let found = packed.find_word(&name, 2).and_then(|place| packed.behind(place, 1));
                 match found {
                     Some(place) => packed.replace(place, value),

@@ -24,6 +24,9 @@ mod sparse;
 
 use dense::DENSE_BYTES;
 
+#[doc(hidden)]
+pub use NotHyperLogLog as NotOne;
+
 /// Number of registers.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
 
@@ -44,7 +47,7 @@ pub type Registers = [u8; REGISTERS];
 /// The string is not a HyperLogLog at all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the string is not a HyperLogLog")]
-pub struct NotOne;
+pub struct NotHyperLogLog;
 
 /// The header is right and the registers are not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -62,13 +65,13 @@ pub fn new() -> Vec<u8> {
 }
 
 /// Whether a string has the header of one, and in the dense form the right length.
-pub fn check(bytes: &[u8]) -> Result<(), NotOne> {
+pub fn check(bytes: &[u8]) -> Result<(), NotHyperLogLog> {
     let right = match bytes.get(..HEADER_BYTES) {
         Some([b'H', b'Y', b'L', b'L', DENSE, ..]) => bytes.len() == HEADER_BYTES + DENSE_BYTES,
         Some([b'H', b'Y', b'L', b'L', SPARSE, ..]) => true,
         _ => false,
     };
-    if right { Ok(()) } else { Err(NotOne) }
+    if right { Ok(()) } else { Err(NotHyperLogLog) }
 }
 
 /// Whether it is in the sparse form.

@@ -3,9 +3,10 @@
 pub mod access;
 pub mod aof;
 pub mod bits;
+mod compat;
 pub mod crc64;
-pub mod cut;
 mod entry;
+mod exact_buf;
 pub mod float;
 pub mod geo;
 pub mod glob;
@@ -19,21 +20,23 @@ pub mod listpack;
 pub mod lzf;
 pub mod number;
 mod packed;
+mod packed_element;
 pub mod random;
 pub mod rdb;
 pub mod set;
+pub mod snapshot;
 pub mod sorted_set;
 pub mod store;
 pub mod stream;
 pub mod string;
 mod table;
-mod tight;
 pub mod value;
-mod word;
 
 pub use access::{Tracking, Usage};
-pub use cut::{CutEntry, CutFilter, CutId, CutProgress};
+#[doc(hidden)]
+pub use compat::*;
 pub use limits::{HashSeed, Limits};
+pub use snapshot::{SnapshotEntry, SnapshotFilter, SnapshotId, SnapshotProgress};
 pub use store::{
     EvictBy, Eviction, ExpireProgress, ExpiryRule, KeyView, Store, StoreConfig, ValueMut, Victim,
 };

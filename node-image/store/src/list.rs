@@ -21,9 +21,9 @@ use holdfast_wire::resp::shared::Shared;
 
 use crate::limits::Limits;
 
+mod block;
 mod chain;
 mod node;
-mod row;
 
 use chain::Chain;
 use node::Node;

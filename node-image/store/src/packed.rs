@@ -1,6 +1,6 @@
 //! A small collection in one block of bytes, which is changed in place.
 //!
-//!   | words 4 | word | word | ...          (see `word.rs`)
+//!   | words 4 | word | word | ...          (see `packed_element.rs`)
 //!
 //! A hundred short texts cost little more than their bytes. DUMP and RDB files get them as a
 //! listpack ([`Packed::to_listpack`]). Everything is found by walking, so this is for collections
@@ -12,9 +12,9 @@
 //! Not known here: whether words are members, or fields with values.
 
 use crate::{
+    exact_buf::ExactBuf,
     listpack::{Builder, Element},
-    tight::Tight,
-    word::{self, Word, Written, word_bytes},
+    packed_element::{self, EncodedElement, PackedElement, word_bytes},
 };
 
 /// The number of words takes so much.
@@ -22,7 +22,7 @@ const COUNT_BYTES: usize = 4;
 
 /// The block. See the head of this file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Packed(Tight);
+pub(crate) struct Packed(ExactBuf);
 
 impl Packed {
     /// The place of the first word.
@@ -33,7 +33,7 @@ impl Packed {
         let mut bytes = vec![0; COUNT_BYTES];
         let mut count = 0;
         for text in texts {
-            let word = Written::of(text.as_ref());
+            let word = EncodedElement::of(text.as_ref());
             let end = bytes.len();
             bytes.resize(end + word.len(), 0);
             word.write(bytes.get_mut(end..).unwrap_or_default());
@@ -59,8 +59,8 @@ impl Packed {
         let mut builder = Builder::default();
         for (_, word) in self.iter() {
             match word {
-                Word::Element(element) => builder.push_element(element),
-                word @ Word::Numbered(..) => {
+                PackedElement::Element(element) => builder.push_element(element),
+                word @ PackedElement::Numbered(..) => {
                     builder.push_element(Element::Bytes(&word.text()));
                 }
             }
@@ -74,13 +74,13 @@ impl Packed {
     }
 
     /// Every word with its place.
-    pub(crate) fn iter(&self) -> Words<'_> {
-        Words { bytes: &self.0, place: Self::START }
+    pub(crate) fn iter(&self) -> PackedElements<'_> {
+        PackedElements { bytes: &self.0, place: Self::START }
     }
 
     /// The word at a place.
-    pub(crate) fn word(&self, place: usize) -> Option<Word<'_>> {
-        word::read(self.0.get(place..)?).map(|(word, _)| word)
+    pub(crate) fn word(&self, place: usize) -> Option<PackedElement<'_>> {
+        packed_element::read(self.0.get(place..)?).map(|(word, _)| word)
     }
 
     /// The place behind so many words from a place on; `None` when there are fewer.
@@ -104,11 +104,11 @@ impl Packed {
 
     /// The place of a text among every `step`-th word.
     pub(crate) fn find(&self, text: &[u8], step: usize) -> Option<usize> {
-        self.find_word(&Written::of(text), step)
+        self.find_word(&EncodedElement::of(text), step)
     }
 
     /// The same for the word of a text.
-    pub(crate) fn find_word(&self, wanted: &Written<'_>, step: usize) -> Option<usize> {
+    pub(crate) fn find_word(&self, wanted: &EncodedElement<'_>, step: usize) -> Option<usize> {
         let mut place = Self::START;
         loop {
             if wanted.is_at(self.0.get(place..)?) {
@@ -119,14 +119,14 @@ impl Packed {
     }
 
     /// Puts a word in the place of another.
-    pub(crate) fn replace(&mut self, place: usize, word: Written<'_>) {
+    pub(crate) fn replace(&mut self, place: usize, word: EncodedElement<'_>) {
         let Some(end) = self.behind(place, 1) else { return };
         word.write(self.0.splice(place, end - place, word.len()));
     }
 
     /// Puts words at a place, in front of what stands there.
-    pub(crate) fn insert<const N: usize>(&mut self, place: usize, words: [Written<'_>; N]) {
-        let bytes = words.iter().map(Written::len).sum();
+    pub(crate) fn insert<const N: usize>(&mut self, place: usize, words: [EncodedElement<'_>; N]) {
+        let bytes = words.iter().map(EncodedElement::len).sum();
         let mut gap = self.open_gap(place, bytes, N);
         for word in words {
             gap = word.write(gap);
@@ -153,7 +153,7 @@ impl Packed {
 
     fn recount(&mut self, count: usize) {
         if count == 0 {
-            self.0 = Tight::default();
+            self.0 = ExactBuf::default();
         } else if let Some(bytes) = self.0.bytes_mut().first_chunk_mut() {
             *bytes = (count as u32).to_le_bytes();
         }
@@ -162,17 +162,17 @@ impl Packed {
 
 /// See [`Packed::iter`].
 #[derive(Clone, Debug)]
-pub(crate) struct Words<'a> {
+pub(crate) struct PackedElements<'a> {
     bytes: &'a [u8],
     place: usize,
 }
 
-impl<'a> Iterator for Words<'a> {
-    type Item = (usize, Word<'a>);
+impl<'a> Iterator for PackedElements<'a> {
+    type Item = (usize, PackedElement<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
         let place = self.place;
-        let (word, bytes) = word::read(self.bytes.get(place..)?)?;
+        let (word, bytes) = packed_element::read(self.bytes.get(place..)?)?;
         self.place += bytes;
         Some((place, word))
     }
@@ -190,7 +190,7 @@ mod tests {
         let mut packed = Packed::of(["a", "1", "b", "2"]);
         let place = packed.behind(packed.find(b"b", 2).unwrap(), 1).unwrap();
         for value in ["3", "", "a somewhat longer one", "another one of 21 byt", "70000", "4"] {
-            packed.replace(place, Written::of(value.as_bytes()));
+            packed.replace(place, EncodedElement::of(value.as_bytes()));
             assert_eq!(packed.as_bytes(), Packed::of(["a", "1", "b", value]).as_bytes());
         }
     }
@@ -213,7 +213,7 @@ mod tests {
                 let at = usize::from(at) % (model.len() + 1);
                 let place = packed.iter().nth(at).map_or(packed.end(), |(place, _)| place);
                 if insert {
-                    packed.insert(place, [Written::of(&text)]);
+                    packed.insert(place, [EncodedElement::of(&text)]);
                     model.insert(at, text);
                 } else if at < model.len() {
                     packed.remove(place, 1);

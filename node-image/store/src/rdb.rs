@@ -14,11 +14,11 @@
 //! silently.
 //! Not known here: files, sockets, and which entries are due.
 
+mod chunks;
 mod cursor;
 mod elements;
 mod legacy;
 mod payload;
-mod pieces;
 mod reader;
 mod scores;
 mod stream;

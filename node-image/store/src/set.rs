@@ -16,10 +16,10 @@ use crate::{
     limits::{HashSeed, Limits},
     number::{IntText, parse_i64},
     packed::Packed,
+    packed_element::EncodedElement,
     string::Text,
     table::{Item, Table},
     value::Encoding,
-    word::Written,
 };
 
 /// However it is configured, an intset never gets longer.
@@ -151,7 +151,7 @@ impl Set {
                     self.make_large(limits);
                     return self.insert(member, limits);
                 }
-                packed.insert(packed.end(), [Written::of(member)]);
+                packed.insert(packed.end(), [EncodedElement::of(member)]);
                 true
             }
             Form::Large { members, seed } => {

@@ -21,10 +21,10 @@ use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
 use crate::{
     access::Tracking,
-    cut::Cuts,
-    entry::{Content, Entry, Fresh},
+    entry::{Content, Entry, NewValue},
     limits::{HashSeed, Limits},
     random::Random,
+    snapshot::Snapshots,
     string::StringValue,
     table::{NEVER, keys::At},
     value::Value,
@@ -36,24 +36,24 @@ mod evict;
 mod expire;
 pub(crate) mod flush;
 mod hidden;
-mod own_copy;
-mod place;
+mod incremental_copy;
+mod key_location;
 mod read;
+mod scan;
 mod usage;
 mod value_mut;
-mod walk;
 
 use db::Db;
 pub use defrag::Defrag;
 pub use evict::{EvictBy, Eviction, Victim};
 pub use expire::{ExpireProgress, Expired};
-use flush::Graveyard;
-use place::Known;
-pub use place::LOOK_AHEAD_MAX;
+use flush::LazyFreeQueue;
+pub use key_location::LOOK_AHEAD_MAX;
+use key_location::LocationCache;
 pub use read::NoString;
+pub use scan::KeyView;
 pub use value_mut::ValueMut;
 use value_mut::{FieldCount, Held, has_expiring_fields};
-pub use walk::KeyView;
 
 /// The shape of a store; fixed for its life.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +79,7 @@ pub enum ExpiryRule {
 
 /// Where a key belongs.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Place {
+pub(crate) struct KeyLocation {
     pub(crate) slot: usize,
     pub(crate) hash: u32,
 }
@@ -92,7 +92,7 @@ pub struct Store {
     rule: ExpiryRule,
     tracking: Tracking,
     pub(crate) dbs: Vec<Db>,
-    pub(crate) cuts: Cuts,
+    pub(crate) cuts: Snapshots,
     /// Of entries with their values.
     entry_bytes: usize,
     /// The copy of a string that lies in its entry, for who wants it as a value.
@@ -101,13 +101,13 @@ pub struct Store {
     expired: Vec<Expired>,
     expired_total: u64,
     expire_cursor: expire::Cursor,
-    pub(crate) graveyard: Graveyard,
-    hand: evict::Hand,
+    pub(crate) graveyard: LazyFreeQueue,
+    hand: evict::ClockHand,
     pool: evict::Pool,
-    known: Known,
+    known: LocationCache,
     /// Slots whose keys nobody may see: they are coming, or going.
     hidden: SlotSet,
-    copies: own_copy::Copies,
+    copies: incremental_copy::Copies,
 }
 
 impl Store {
@@ -121,19 +121,19 @@ impl Store {
             rule: ExpiryRule::Delete,
             tracking: Tracking::Recency,
             dbs: (0..config.databases).map(|id| Db::new(id, slots)).collect(),
-            cuts: Cuts::default(),
+            cuts: Snapshots::default(),
             entry_bytes: 0,
             copied: StringValue::Int(0).into(),
             random: Random::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
             expired: Vec::new(),
             expired_total: 0,
             expire_cursor: expire::Cursor::default(),
-            graveyard: Graveyard::default(),
-            hand: evict::Hand::default(),
+            graveyard: LazyFreeQueue::default(),
+            hand: evict::ClockHand::default(),
             pool: evict::Pool::default(),
-            known: Known::new(config),
+            known: LocationCache::new(config),
             hidden: SlotSet::new(),
-            copies: own_copy::Copies::default(),
+            copies: incremental_copy::Copies::default(),
         }
     }
 
@@ -209,13 +209,13 @@ impl Store {
         self.dbs.get(db).map_or(0, |db| db.expiring)
     }
 
-    fn entry(&self, db: usize, place: Place, key: &[u8]) -> Option<&Entry> {
+    fn entry(&self, db: usize, place: KeyLocation, key: &[u8]) -> Option<&Entry> {
         self.dbs.get(db)?.find(place.slot, place.hash, key)
     }
 
     /// Where the key is, if it is there for the caller; removes it when its time has come and the
     /// rule says so.
-    fn live(&mut self, db: usize, place: Place, key: &[u8], now_ms: i64) -> Option<At> {
+    fn live(&mut self, db: usize, place: KeyLocation, key: &[u8], now_ms: i64) -> Option<At> {
         let target = self.dbs.get(db)?;
         let (at, entry) = target.locate_entry(place.slot, place.hash, key)?;
         if !entry.is_expired(now_ms) {
@@ -301,7 +301,7 @@ impl Store {
         expiry_ms: Option<i64>,
         now_ms: i64,
     ) {
-        self.write(db, key, Fresh::of(&mut value), expiry_ms, now_ms);
+        self.write(db, key, NewValue::of(&mut value), expiry_ms, now_ms);
     }
 
     /// The same for a string in its best form; a short one is copied into its entry at once.
@@ -313,14 +313,14 @@ impl Store {
         expiry_ms: Option<i64>,
         now_ms: i64,
     ) {
-        self.write(db, key, Fresh::text(text), expiry_ms, now_ms);
+        self.write(db, key, NewValue::text(text), expiry_ms, now_ms);
     }
 
     fn write(
         &mut self,
         db: usize,
         key: &[u8],
-        fresh: Fresh<'_>,
+        fresh: NewValue<'_>,
         expiry_ms: Option<i64>,
         now_ms: i64,
     ) {
@@ -349,7 +349,7 @@ impl Store {
         target.insert(place.slot, place.hash, entry, &self.config.seed);
     }
 
-    fn remove_at(&mut self, db: usize, place: Place, key: &[u8]) -> Option<Entry> {
+    fn remove_at(&mut self, db: usize, place: KeyLocation, key: &[u8]) -> Option<Entry> {
         let target = self.dbs.get_mut(db)?;
         if self.cuts.is_running()
             && let Some(entry) = target.find(place.slot, place.hash, key)

@@ -12,7 +12,7 @@
 //! - S3: no two nodes acknowledge writes for one slot; the bound is an argument, 0 with leases.
 //!   For a slot that moves this is one half of M1.
 //!
-//! C4 needs the whole world and is checked by `life.rs`. Not known here: what a node believes.
+//! C4 needs the whole world and is checked by `scenario.rs`. Not known here: what a node believes.
 
 use std::collections::BTreeMap;
 

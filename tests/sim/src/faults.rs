@@ -6,8 +6,8 @@
 
 use holdfast_cluster::{ClusterCommand, FailoverKind, RoleChange};
 
-use crate::dice::Dice;
 use crate::network::HostId;
+use crate::rng::SimRng;
 use crate::world::{Due, World};
 
 /// A kind of fault.
@@ -71,7 +71,7 @@ pub struct Fault {
 }
 
 /// The plan of a safety phase: moments (milliseconds from now) and faults.
-pub fn plan(dice: &mut Dice, phase_ms: u64, lasts_ms_max: u64) -> Vec<(u64, Fault)> {
+pub fn plan(dice: &mut SimRng, phase_ms: u64, lasts_ms_max: u64) -> Vec<(u64, Fault)> {
     let mut on: Vec<Kind> = KINDS.iter().copied().filter(|_| dice.percent(45)).collect();
     if on.is_empty() {
         on.push(Kind::CrashTwo);

@@ -9,13 +9,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use holdfast_cluster::{
-    Answer, Event, Held as HeldData, Lease, Leaving, LinkId, Millis, Node, Persist, RoleChange,
-    SlotMap, Ticket,
+    Answer, Event, Lease, Leaving, LinkId, Millis, Node, Persist, RoleChange, SlotMap, SyncRecord,
+    Ticket,
 };
 use holdfast_wire::id::NodeId;
 
-use crate::lists::Lists;
+use crate::acked_writes::Lists;
 use crate::network::ConnId;
+
+#[doc(hidden)]
+pub use TransitRecord as Word;
 
 /// A frame that waits for the disk.
 #[derive(Debug, Clone)]
@@ -30,7 +33,7 @@ pub struct Held {
 
 /// What a primary's stream tells of slots that are coming or going.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Word {
+pub struct TransitRecord {
     /// Who may claim which of its slots.
     pub leaving: BTreeMap<NodeId, Leaving>,
     /// It has keys of slots that are not its own.
@@ -83,9 +86,9 @@ pub struct Host {
     /// Sample slots that are just changing hands, a bit each.
     pub closed: u16,
     /// What it tells its replicas.
-    pub says: Word,
+    pub says: TransitRecord,
     /// What its primary has told it.
-    pub heard: Word,
+    pub heard: TransitRecord,
     /// What the node is.
     pub role: RoleChange,
     /// Until when it may acknowledge, by its own clock.
@@ -105,7 +108,7 @@ pub struct Host {
     /// Replica: a full sync from this primary ends then.
     pub sync_ends: Option<(NodeId, u64)>,
     /// What the data is a copy of, by the shell's own rules.
-    pub data: HeldData,
+    pub data: SyncRecord,
     /// Replica: the replication link stands.
     pub link_up: bool,
     /// Report replication facts at once at this offset.
@@ -141,8 +144,8 @@ impl Host {
             owns: 0,
             owns_by: 0,
             closed: 0,
-            says: Word::default(),
-            heard: Word::default(),
+            says: TransitRecord::default(),
+            heard: TransitRecord::default(),
             role: RoleChange::Primary { reign: 0 },
             lease: Lease::Off,
             paused_until: 0,
@@ -152,7 +155,7 @@ impl Host {
             has_data_mark: false,
             copy_of: None,
             sync_ends: None,
-            data: HeldData::default(),
+            data: SyncRecord::default(),
             link_up: false,
             watch_offset: None,
             crash_after_vote: false,
@@ -189,7 +192,7 @@ impl Host {
         self.node = None;
         self.held.clear();
         self.held_answers.clear();
-        self.heard = Word::default();
+        self.heard = TransitRecord::default();
         self.links.clear();
         self.writing = None;
         self.routing = None;
@@ -202,7 +205,7 @@ impl Host {
         self.lease = Lease::Off;
         self.paused_until = 0;
         self.sync_ends = None;
-        self.data = HeldData::default();
+        self.data = SyncRecord::default();
         self.link_up = false;
         self.watch_offset = None;
         self.crash_after_vote = false;

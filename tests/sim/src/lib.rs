@@ -6,22 +6,25 @@
 //! seed replays it to the letter; docs/simulator.md tells how to read one. Not known here: sockets,
 //! files, keys.
 
-mod calendar;
+pub mod acked_writes;
 pub mod checks;
+pub mod cloned_volume;
+mod compat;
 pub mod coverage;
-pub mod dice;
+mod delivery;
+mod event_queue;
 pub mod faults;
 pub mod host;
-pub mod life;
-pub mod lists;
-pub mod moves;
+pub mod liveness;
+pub mod migration;
 pub mod network;
 mod process;
 pub mod replication;
-pub mod stages;
-pub mod twins;
-mod wires;
+pub mod rng;
+pub mod scenario;
 pub mod world;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use coverage::Coverage;
-pub use life::{Failure, live};
+pub use scenario::{Failure, simulate};

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
-use holdfast_sim::{Coverage, Failure, live};
+use holdfast_sim::{Coverage, Failure, simulate};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
 }
 
 fn replay(seed: u64) -> bool {
-    match live(seed, None, true) {
+    match simulate(seed, None, true) {
         Ok(coverage) => {
             println!("{coverage}");
             true
@@ -66,7 +66,7 @@ fn corpus() -> impl Iterator<Item = u64> {
 }
 
 /// Lives seeds on several threads until all are lived or `done` says that it is enough.
-fn live_all(
+fn simulate_all(
     seeds: &[u64],
     jobs: usize,
     mutant: Option<Mutant>,
@@ -77,7 +77,7 @@ fn live_all(
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(seed) = seeds.get(next.fetch_add(1, Relaxed) as usize) {
-                    if done(live(*seed, mutant, false)) {
+                    if done(simulate(*seed, mutant, false)) {
                         next.store(seeds.len() as u64, Relaxed);
                     }
                 }
@@ -90,7 +90,7 @@ fn run(first: u64, count: u64, jobs: usize) -> bool {
     let start = Instant::now();
     let seeds: Vec<u64> = corpus().chain(first..first + count).collect();
     let total = Mutex::new((Coverage::default(), 0));
-    live_all(&seeds, jobs, None, |lived| {
+    simulate_all(&seeds, jobs, None, |lived| {
         let Ok(mut total) = total.lock() else { return true };
         match lived {
             Ok(lived) => total.0.add(&lived),
@@ -121,7 +121,7 @@ fn find_mutants(name: &str, first: u64, count: u64, jobs: usize) -> bool {
     for mutant in &mutants {
         let mutant = *mutant;
         let found: Mutex<Option<Failure>> = Mutex::new(None);
-        live_all(&seeds, jobs, Some(mutant), |lived| {
+        simulate_all(&seeds, jobs, Some(mutant), |lived| {
             let (Err(failure), Ok(mut found)) = (lived, found.lock()) else { return false };
             if found.as_ref().is_none_or(|first| failure.seed < first.seed) {
                 *found = Some(failure);

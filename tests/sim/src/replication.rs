@@ -10,7 +10,7 @@ use holdfast_cluster::{
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use crate::host::{Host, Word};
+use crate::host::{Host, TransitRecord};
 use crate::network::HostId;
 use crate::world::World;
 
@@ -48,7 +48,8 @@ pub fn look_at_routing(world: &mut World, host: HostId) -> Result<(), String> {
     let place = &mut world.hosts[host];
     let Some(routing) = place.routing.as_ref().filter(|_| place.booted) else { return Ok(()) };
     let transit = &routing.transit;
-    place.says = Word { leaving: transit.leaving.clone(), is_taking: !transit.strays.is_empty() };
+    place.says =
+        TransitRecord { leaving: transit.leaving.clone(), is_taking: !transit.strays.is_empty() };
     place.serves = mask(|slot| routing.route(slot, WRITE, || Presence::All) == Route::Here);
     let mine = |slot| routing.owner(slot).is_some_and(|owner| owner.id == routing.my_id);
     let owns = if routing.lame { 0 } else { mask(mine) };

@@ -1,7 +1,7 @@
 //! The world: hosts, the network between them, and the queue of what happens next.
 //!
 //! One thread, one queue, virtual milliseconds. The world carries out what nodes want
-//! (`Ready`), as the real shell does; frames are on `wires.rs`, disks and lives in `process.rs`.
+//! (`Ready`), as the real shell does; frames are on `delivery.rs`, disks and lives in `process.rs`.
 //! Not known here: which faults are planned.
 
 use std::collections::BTreeMap;
@@ -10,15 +10,15 @@ use std::sync::Arc;
 use holdfast_cluster::command::{ClusterCommand, Reply};
 use holdfast_cluster::{CommandFacts, Config, Event, Pause, Persist, Ready, RoleChange, Token};
 
-use crate::calendar::Calendar;
+use crate::acked_writes::Acknowledged;
 use crate::checks::Checks;
 use crate::coverage::Coverage;
-use crate::dice::Dice;
+use crate::event_queue::EventQueue;
 use crate::faults::Fault;
-use crate::host::{Held, Host, Word};
-use crate::lists::Truth;
+use crate::host::{Held, Host, TransitRecord};
 use crate::network::{ConnId, End, HostId, Network};
 use crate::replication;
+use crate::rng::SimRng;
 
 /// Virtual time starts here, as an epoch of wall clocks would.
 pub const START_MS: u64 = 1_700_000_000_000;
@@ -62,13 +62,13 @@ pub struct World {
     /// The seed of this life.
     pub seed: u64,
     /// All chance that is drawn from it.
-    pub dice: Dice,
+    pub dice: SimRng,
     /// What happened so far.
     pub coverage: Coverage,
     /// The invariants.
     pub checks: Checks,
     /// What clients were told that it is safe.
-    pub truth: Truth,
+    pub truth: Acknowledged,
     /// What every node is told.
     pub config: Config,
     /// Frames take up to so long.
@@ -83,13 +83,13 @@ pub struct World {
     pub answers: BTreeMap<u64, Result<Reply, String>>,
     /// Print every step.
     pub verbose: bool,
-    queue: Calendar<Due>,
+    queue: EventQueue<Due>,
     number: u64,
 }
 
 impl World {
     /// `hosts` hosts that never ran, at the start of time.
-    pub fn new(seed: u64, dice: Dice, hosts: usize, config: Config) -> Self {
+    pub fn new(seed: u64, dice: SimRng, hosts: usize, config: Config) -> Self {
         let mut world = Self {
             now: START_MS,
             hosts: (0..hosts).map(Host::new).collect(),
@@ -98,7 +98,7 @@ impl World {
             dice,
             coverage: Coverage::default(),
             checks: Checks::default(),
-            truth: Truth::default(),
+            truth: Acknowledged::default(),
             config,
             latency_ms_max: 3,
             replicate_ms: 100,
@@ -106,7 +106,7 @@ impl World {
             clock_steps_ms: 0,
             answers: BTreeMap::new(),
             verbose: false,
-            queue: Calendar::new(),
+            queue: EventQueue::new(),
             number: 0,
         };
         world.after(0, Due::Replicate);
@@ -306,7 +306,7 @@ impl World {
             place.link_up = false;
         }
         if place.data.take_role(&role, place.keys > 0) {
-            place.heard = Word::default();
+            place.heard = TransitRecord::default();
         }
         place.role = role;
     }

@@ -13,10 +13,10 @@ fn raw(bytes: &[u8]) -> Value {
 
 #[test]
 fn a_pair_of_sixteen_bytes_takes_forty_eight_bytes_with_a_deadline_and_without() {
-    let never = Entry::new(&[b'k'; 16], Fresh::text(&[b'v'; 16]), NEVER, 1);
-    let some_day = Entry::new(&[b'k'; 16], Fresh::text(&[b'v'; 16]), 7, 1);
+    let never = Entry::new(&[b'k'; 16], NewValue::text(&[b'v'; 16]), NEVER, 1);
+    let some_day = Entry::new(&[b'k'; 16], NewValue::text(&[b'v'; 16]), 7, 1);
     assert_eq!((never.bytes(), some_day.bytes()), (48, 48));
-    assert_eq!(Entry::new(&[b'k'; 16], Fresh::text(&[b'v'; 128]), 7, 1).bytes(), 160);
+    assert_eq!(Entry::new(&[b'k'; 16], NewValue::text(&[b'v'; 128]), 7, 1).bytes(), 160);
 }
 
 #[test]
@@ -28,11 +28,11 @@ fn the_encoding_of_a_string_survives_whatever_its_length() {
         (vec![b'x'; 128], "raw"),
         (vec![b'x'; 129], "raw"),
     ] {
-        let entry = Entry::new(b"k", Fresh::text(&text), NEVER, 0);
+        let entry = Entry::new(b"k", NewValue::text(&text), NEVER, 0);
         assert_eq!(entry.value().encoding().name(), encoding);
         assert_eq!(*entry.value(), StringValue::verbatim(&text).into());
     }
-    let entry = Entry::new(b"k", Fresh::of(&mut raw(b"7")), NEVER, 0);
+    let entry = Entry::new(b"k", NewValue::of(&mut raw(b"7")), NEVER, 0);
     assert_eq!(entry.value().encoding().name(), "raw");
 }
 
@@ -46,22 +46,22 @@ fn place_of(entry: &Entry) -> *const u8 {
 
 #[test]
 fn a_long_string_takes_the_place_of_one_that_nobody_else_reads() {
-    let mut entry = Entry::new(b"k", Fresh::text(&[b'a'; 1000]), NEVER, 0);
+    let mut entry = Entry::new(b"k", NewValue::text(&[b'a'; 1000]), NEVER, 0);
     let place = place_of(&entry);
-    assert!(entry.replace(Fresh::text(&[b'b'; 990])).is_none());
+    assert!(entry.replace(NewValue::text(&[b'b'; 990])).is_none());
     assert_eq!((place_of(&entry), &*entry.value()), (place, &raw(&[b'b'; 990])));
 
     let read = entry.value().into_owned();
-    entry.replace(Fresh::text(&[b'c'; 990]));
+    entry.replace(NewValue::text(&[b'c'; 990]));
     assert_eq!((&read, &*entry.value()), (&raw(&[b'b'; 990]), &raw(&[b'c'; 990])));
 
-    entry.replace(Fresh::text(&[b'd'; 200]));
+    entry.replace(NewValue::text(&[b'd'; 200]));
     assert!(entry.bytes() < 400, "a shorter one does not keep the room of the longer one");
 }
 
 #[test]
 fn a_use_and_a_cut_number_do_not_disturb_each_other() {
-    let entry = Entry::new(b"key", Fresh::text(b"value"), 5, u32::MAX);
+    let entry = Entry::new(b"key", NewValue::text(b"value"), 5, u32::MAX);
     entry.set_access(0x00FF_FFFF);
     entry.set_cut((1 << CUT_BITS) - 1);
     entry.set_access(0x0012_3456);
@@ -112,14 +112,14 @@ proptest! {
         changes in prop::collection::vec((held(), prop::option::of(any::<i64>()), 0_u8..5), 0..12),
     ) {
         let hash = SEED.hash(&key);
-        let mut entry = Entry::new(&key, Fresh::of(&mut first.value()), NEVER, hash);
+        let mut entry = Entry::new(&key, NewValue::of(&mut first.value()), NEVER, hash);
         let (mut value, mut deadline_ms) = (first.value(), NEVER);
         entry.set_cut(77);
         for (held, expiry_ms, kind) in changes {
             match kind {
                 0 => {
                     value = held.value();
-                    entry.replace(Fresh::of(&mut held.value()));
+                    entry.replace(NewValue::of(&mut held.value()));
                 }
                 1 => {
                     deadline_ms = expiry_ms.unwrap_or(NEVER);
@@ -130,7 +130,7 @@ proptest! {
                     let text = held.value();
                     let Value::String(text) = text else { continue };
                     value = StringValue::new(&text.text()).into();
-                    entry.replace(Fresh::text(&text.text()));
+                    entry.replace(NewValue::text(&text.text()));
                 }
                 _ => {
                     if let Ok(stored) = entry.value_mut() {

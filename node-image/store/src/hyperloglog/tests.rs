@@ -112,11 +112,11 @@ fn the_cache_is_stale_once_its_highest_bit_is_set() {
 #[test]
 fn what_is_not_one_is_refused_and_a_broken_one_is_found_out() {
     for wrong in [&b""[..], b"HYLL", &[0; 16], b"HYLL\x02\0\0\0\0\0\0\0\0\0\0\0", b"hyll\x01 "] {
-        assert_eq!(check(wrong), Err(NotOne));
+        assert_eq!(check(wrong), Err(NotHyperLogLog));
     }
     let mut dense = filled(10, 0);
     dense.pop();
-    assert_eq!(check(&dense), Err(NotOne));
+    assert_eq!(check(&dense), Err(NotHyperLogLog));
     for tail in [&b"\x00"[..], b"\x7f", b"hello"] {
         let mut sparse = filled(10, 3000);
         sparse.extend_from_slice(tail);

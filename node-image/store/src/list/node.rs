@@ -1,6 +1,6 @@
 //! A node of a list: a run of elements, open or packed.
 //!
-//!   open     a block in which elements are found and changed, see `row.rs`
+//!   open     a block in which elements are found and changed, see `block.rs`
 //!   packed   the same block by LZF; opened again when asked
 //!
 //! Not known here: which nodes are packed (`list-compress-depth`, in [`super`]).
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use holdfast_wire::resp::reply::SHARED_BYTES_MIN;
 use holdfast_wire::resp::shared::Shared;
 
-use super::row::{self, Row};
+use super::block::{self, Block};
 use crate::entry::allocated;
 use crate::limits::Limits;
 use crate::lzf::{Compressor, decompress};
@@ -27,7 +27,7 @@ const PACKING_SAVES_BYTES: usize = 8;
 
 #[derive(Clone, Debug)]
 enum Form {
-    Open(Row),
+    Open(Block),
     Packed { lzf: Box<[u8]>, plain_bytes: u32, count: u32 },
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Node(Form);
 
 impl Default for Node {
     fn default() -> Self {
-        Self(Form::Open(Row::default()))
+        Self(Form::Open(Block::default()))
     }
 }
 
@@ -48,7 +48,7 @@ impl AsRef<[u8]> for Node {
 }
 
 impl Node {
-    pub(super) fn of(row: Row) -> Self {
+    pub(super) fn of(row: Block) -> Self {
         Self(Form::Open(row))
     }
 
@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// Its elements, to be changed.
-    pub(super) fn open(&mut self) -> &mut Row {
+    pub(super) fn open(&mut self) -> &mut Block {
         if let Form::Packed { lzf, plain_bytes, count } = &self.0 {
             self.0 = Form::Open(unpack(lzf, *plain_bytes, *count));
         }
@@ -176,14 +176,14 @@ fn node_bytes_max(size: i32) -> usize {
 }
 
 /// What [`Node::pack`] packed: it was made in this process, so nothing in it can be wrong.
-fn unpack(lzf: &[u8], plain_bytes: u32, count: u32) -> Row {
-    Row::of(decompress(lzf, plain_bytes as usize).unwrap_or_default(), count as usize)
+fn unpack(lzf: &[u8], plain_bytes: u32, count: u32) -> Block {
+    Block::of(decompress(lzf, plain_bytes as usize).unwrap_or_default(), count as usize)
 }
 
 /// Elements as they are, or read from a packed node.
 #[derive(Debug)]
 pub(super) enum Elements<'a> {
-    Lent(row::Iter<'a>),
+    Lent(block::Iter<'a>),
     Given(std::vec::IntoIter<Vec<u8>>),
 }
 

@@ -13,8 +13,8 @@
 
 use std::iter::once;
 
+use super::chunks::Chunk;
 use super::cursor::{Cursor, Stop, damaged};
-use super::pieces::Piece;
 use super::{Problem, kind};
 use crate::stream::{BadNode, Group, IdMap, Stream, StreamId};
 use crate::string::Text;
@@ -23,12 +23,12 @@ use crate::string::Text;
 const UNKNOWN: u64 = u64::MAX;
 
 /// All of a stream, in the order of the format.
-pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Piece<'_>> {
+pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Chunk<'_>> {
     let log = &stream.log;
     let nodes = log.nodes();
-    let count = Piece::Length(nodes.len() as u64);
+    let count = Chunk::Length(nodes.len() as u64);
     let nodes = nodes.flat_map(|(base, node)| {
-        [Piece::made(base.to_bytes().to_vec()), Piece::made(node.listpack())]
+        [Chunk::made(base.to_bytes().to_vec()), Chunk::made(node.listpack())]
     });
     let [last, first, deleted] = [log.last_id, log.first_id(), log.max_deleted_id];
     let head = [
@@ -44,27 +44,27 @@ pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Piece<'_>> {
     ];
     let groups = stream.groups.iter();
     let groups = groups.flat_map(|(name, group)| once(name_piece(name)).chain(group_pieces(group)));
-    once(count).chain(nodes).chain(head.map(Piece::Length)).chain(groups)
+    once(count).chain(nodes).chain(head.map(Chunk::Length)).chain(groups)
 }
 
-fn name_piece(name: &[u8]) -> Piece<'_> {
-    Piece::text(Text::Bytes(name))
+fn name_piece(name: &[u8]) -> Chunk<'_> {
+    Chunk::text(Text::Bytes(name))
 }
 
-fn group_pieces(group: &Group) -> impl Iterator<Item = Piece<'_>> {
+fn group_pieces(group: &Group) -> impl Iterator<Item = Chunk<'_>> {
     let entries_read = group.entries_read.unwrap_or(UNKNOWN);
     let pending = group.pending().len() as u64;
-    let head = [group.last_id.ms, group.last_id.seq, entries_read, pending].map(Piece::Length);
+    let head = [group.last_id.ms, group.last_id.seq, entries_read, pending].map(Chunk::Length);
     let pending = group.pending().iter().flat_map(|(id, pending)| {
-        let delivered = Piece::Word(pending.delivered_ms.to_le_bytes());
-        [Piece::Id(id.to_bytes()), delivered, Piece::Length(pending.deliveries)]
+        let delivered = Chunk::PackedElement(pending.delivered_ms.to_le_bytes());
+        [Chunk::Id(id.to_bytes()), delivered, Chunk::Length(pending.deliveries)]
     });
     let consumers = group.consumers();
-    let count = Piece::Length(consumers.len() as u64);
+    let count = Chunk::Length(consumers.len() as u64);
     let consumers = consumers.flat_map(|(name, consumer)| {
-        let seen = Piece::Word(consumer.seen_ms.to_le_bytes());
-        let owned = consumer.pending_from(StreamId::MIN).map(|id| Piece::Id(id.to_bytes()));
-        [name_piece(name), seen, Piece::Length(consumer.pending() as u64)].into_iter().chain(owned)
+        let seen = Chunk::PackedElement(consumer.seen_ms.to_le_bytes());
+        let owned = consumer.pending_from(StreamId::MIN).map(|id| Chunk::Id(id.to_bytes()));
+        [name_piece(name), seen, Chunk::Length(consumer.pending() as u64)].into_iter().chain(owned)
     });
     head.into_iter().chain(pending).chain(once(count)).chain(consumers)
 }
@@ -347,15 +347,15 @@ mod tests {
     fn an_entry_without_its_consumer_is_refused() {
         for (broken, what) in [(0, "no consumer"), (1, "already has a consumer")] {
             let mut writer = Writer::bare(WriterOptions::default());
-            let id = || Piece::Id(StreamId::new(5, 0).to_bytes());
+            let id = || Chunk::Id(StreamId::new(5, 0).to_bytes());
             // The type, and a stream without entries.
             [kind::STREAM_2.into(), 0, 0, 5, 0, 0, 0, 0, 0, 0, 1]
                 .into_iter()
-                .map(Piece::Length)
+                .map(Chunk::Length)
                 .chain([name_piece(b"g")])
-                .chain([5, 0, 0, 1].map(Piece::Length))
-                .chain([id(), Piece::Word([0; 8]), Piece::Length(1), Piece::Length(1)])
-                .chain([name_piece(b"c"), Piece::Word([0; 8]), Piece::Length(2 * broken)])
+                .chain([5, 0, 0, 1].map(Chunk::Length))
+                .chain([id(), Chunk::PackedElement([0; 8]), Chunk::Length(1), Chunk::Length(1)])
+                .chain([name_piece(b"c"), Chunk::PackedElement([0; 8]), Chunk::Length(2 * broken)])
                 .chain((0..2 * broken).map(|_| id()))
                 .for_each(|piece| writer.push(piece));
             let error = restore_payload(&crate::rdb::seal_payload(writer.take()), &limits());

@@ -6,7 +6,7 @@
 //! anything.
 //! Not known here: which entries, in which order, and where the bytes go.
 
-use super::pieces::{Bytes, Piece, Pieces, kind_of};
+use super::chunks::{Bytes, Chunk, Chunks, kind_of};
 use super::{VERSION_VALKEY, VERSION_WRITTEN, opcode};
 use crate::access::Usage;
 use crate::crc64::crc64;
@@ -58,7 +58,7 @@ impl WriterOptions {
 
 /// What is left to be written of a value.
 pub struct Rest<'a> {
-    pieces: Pieces<'a>,
+    pieces: Chunks<'a>,
     /// A long string of which so many bytes were written.
     long: Option<(Bytes<'a>, usize)>,
 }
@@ -66,7 +66,7 @@ pub struct Rest<'a> {
 impl Default for Rest<'_> {
     /// Nothing.
     fn default() -> Self {
-        Self { pieces: Pieces::One(None), long: None }
+        Self { pieces: Chunks::One(None), long: None }
     }
 }
 
@@ -153,7 +153,7 @@ impl Writer {
 
     /// All of a value, without its type.
     pub(super) fn rest<'a>(&self, value: &'a Value) -> Rest<'a> {
-        Rest { pieces: Pieces::of(value, self.options.list_plain_from_bytes), long: None }
+        Rest { pieces: Chunks::of(value, self.options.list_plain_from_bytes), long: None }
     }
 
     /// Writes on until the value is whole, or [`PIECE_BYTES`] are pending: then true, and the
@@ -171,7 +171,7 @@ impl Writer {
             }
             match rest.pieces.next() {
                 None => return false,
-                Some(Piece::Text(bytes)) if bytes.len() > PIECE_BYTES => {
+                Some(Chunk::Text(bytes)) if bytes.len() > PIECE_BYTES => {
                     let packed = self.push_string_head(&bytes);
                     rest.long = Some((packed.map_or(bytes, Bytes::Made), 0));
                 }
@@ -211,12 +211,12 @@ impl Writer {
         out
     }
 
-    pub(super) fn push(&mut self, piece: Piece<'_>) {
+    pub(super) fn push(&mut self, piece: Chunk<'_>) {
         match piece {
-            Piece::Length(length) => self.push_length(length),
-            Piece::Text(bytes) => self.push_string(&bytes),
-            Piece::Word(bytes) => self.out.extend_from_slice(&bytes),
-            Piece::Id(bytes) => self.out.extend_from_slice(&bytes),
+            Chunk::Length(length) => self.push_length(length),
+            Chunk::Text(bytes) => self.push_string(&bytes),
+            Chunk::PackedElement(bytes) => self.out.extend_from_slice(&bytes),
+            Chunk::Id(bytes) => self.out.extend_from_slice(&bytes),
         }
     }
 

@@ -4,7 +4,7 @@
 //!
 //! All scores are as wide as the widest needs to be: 1, 2 or 4 bytes hold a whole number, 8 a
 //! double. So a walk takes one step for a member, whatever its score, and most scores take a byte
-//! or two. A name is a word, see `word.rs`. A wider score widens all; the block never becomes
+//! or two. A name is a word, see `packed_element.rs`. A wider score widens all; the block never becomes
 //! narrower again. A place is the offset of a member from the block's start.
 //!
 //! A member whose score changes moves within the block, which keeps its size.
@@ -14,9 +14,9 @@
 //! Not known here: how many members may be in a block.
 
 use crate::{
+    exact_buf::ExactBuf,
+    packed_element::{EncodedElement, read, word_bytes},
     string::Text,
-    tight::Tight,
-    word::{Written, read, word_bytes},
 };
 
 /// What stands before the members.
@@ -27,7 +27,7 @@ const DOUBLE: usize = 8;
 
 /// See the head of this file.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Block(Tight);
+pub(super) struct Block(ExactBuf);
 
 /// The width that a score needs. -0 is no whole number.
 fn width_of(score: f64) -> usize {
@@ -104,7 +104,7 @@ impl Block {
 
     /// The place of a member.
     pub(super) fn find(&self, name: &[u8]) -> Option<usize> {
-        let (width, word) = (self.width(), Written::of(name));
+        let (width, word) = (self.width(), EncodedElement::of(name));
         let mut at = HEAD_BYTES + width;
         loop {
             let rest = self.0.get(at..)?;
@@ -137,7 +137,7 @@ impl Block {
     pub(super) fn insert(&mut self, name: &[u8], score: f64) {
         let needed = width_of(score);
         self.widen(needed);
-        let (count, word) = (self.len(), Written::of(name));
+        let (count, word) = (self.len(), EncodedElement::of(name));
         let width = if count == 0 { needed } else { self.width() };
         let place = self.place_of(name, score, HEAD_BYTES);
         // The first member brings the head with it.
@@ -219,7 +219,7 @@ impl Block {
 
     fn write_head(&mut self, count: usize, width: usize) {
         if count == 0 {
-            self.0 = Tight::default();
+            self.0 = ExactBuf::default();
         } else if let Some(head) = self.0.bytes_mut().first_chunk_mut::<HEAD_BYTES>() {
             let [a, b, c, d] = (count as u32).to_le_bytes();
             *head = [a, b, c, d, width as u8];

@@ -9,7 +9,7 @@
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
 use crate::{
-    entry::{Entry, Fresh, allocated},
+    entry::{Entry, NewValue, allocated},
     limits::HashSeed,
     table::{
         NEVER,
@@ -204,7 +204,7 @@ impl Db {
         slot: usize,
         hash: u32,
         at: At,
-        fresh: Fresh<'_>,
+        fresh: NewValue<'_>,
         deadline_ms: i64,
     ) -> Option<Replaced> {
         let table = self.slots.get_mut(slot)?.as_deref_mut()?;

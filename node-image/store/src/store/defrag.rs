@@ -199,7 +199,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CutFilter, HashSeed, StoreConfig};
+    use crate::{HashSeed, SnapshotFilter, StoreConfig};
 
     #[test]
     fn keys_that_move_keep_their_values_their_times_and_their_place_in_a_cut() {
@@ -210,7 +210,7 @@ mod tests {
             store.insert(1, &n.to_be_bytes(), value(n), Some(i64::from(n) + 1), 0);
         }
         (0..5000_u16).filter(|n| n % 5 != 0).for_each(|n| _ = store.remove(1, &n.to_be_bytes(), 0));
-        let (cut, bytes) = (store.begin_cut(CutFilter::All), store.used_bytes());
+        let (cut, bytes) = (store.begin_cut(SnapshotFilter::All), store.used_bytes());
         let mut run = Defrag::default();
         while store.defrag(&mut run) {}
         assert!(run.moved > 0 && run.moved + run.stayed == 1000, "{run:?}");

@@ -20,7 +20,7 @@
 
 use holdfast_wire::slot::Slot;
 
-use super::{Place, Store};
+use super::{KeyLocation, Store};
 use crate::{
     entry::Entry,
     table::{NEVER, keys::KeyTable},
@@ -74,7 +74,7 @@ pub enum Victim {
 
 /// Where the search goes on.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Hand {
+pub(super) struct ClockHand {
     db: usize,
     slot: usize,
     bucket: usize,
@@ -185,7 +185,7 @@ impl Store {
 
     /// Whether a candidate is there and has not become a worse one since it was seen.
     fn still_best(&self, candidate: &Candidate, policy: Eviction, now_ms: i64) -> bool {
-        let Place { slot, hash } = self.place(&candidate.key);
+        let KeyLocation { slot, hash } = self.place(&candidate.key);
         let db = self.dbs.get(candidate.db);
         let entry = db.and_then(|db| db.find(slot, hash, &candidate.key));
         entry.is_some_and(|entry| {
@@ -204,37 +204,37 @@ impl Store {
         Some((hand.db, entry_key(&self.dbs, hand)?.into()))
     }
 
-    fn under(&self, hand: Hand) -> Option<&Entry> {
+    fn under(&self, hand: ClockHand) -> Option<&Entry> {
         let table = self.dbs.get(hand.db)?.table(hand.slot)?;
         table.table.entry_in(hand.bucket, hand.place)
     }
 
     /// Moves the hand behind the next entry that may go, and tells where that is; `None` when no
     /// steps are left. The caller knows that there is one.
-    fn advance(&mut self, volatile: bool, steps: &mut usize) -> Option<Hand> {
+    fn advance(&mut self, volatile: bool, steps: &mut usize) -> Option<ClockHand> {
         while *steps > 0 {
             *steps -= 1;
             let hand = &mut self.hand;
             let Some(db) = self.dbs.get(hand.db) else {
-                *hand = Hand::default();
+                *hand = ClockHand::default();
                 continue;
             };
             let has_some = if volatile { db.expiring > 0 } else { db.len > 0 };
             let Some(slot) = has_some.then(|| db.next_slot(hand.slot, volatile)).flatten() else {
-                *hand = Hand { db: hand.db + 1, ..Hand::default() };
+                *hand = ClockHand { db: hand.db + 1, ..ClockHand::default() };
                 continue;
             };
             if self.config.cluster && self.hidden.contains(Slot(slot as u16)) {
-                *hand = Hand { db: hand.db, slot: slot + 1, ..Hand::default() };
+                *hand = ClockHand { db: hand.db, slot: slot + 1, ..ClockHand::default() };
                 continue;
             }
             if slot != hand.slot {
-                *hand = Hand { db: hand.db, slot, ..Hand::default() };
+                *hand = ClockHand { db: hand.db, slot, ..ClockHand::default() };
             }
             let Some(table) = db.table(slot).map(|slot| &slot.table) else { continue };
             let segment = KeyTable::segment_of(hand.bucket);
             if hand.bucket >= table.bucket_count() {
-                *hand = Hand { db: hand.db, slot: slot + 1, ..Hand::default() };
+                *hand = ClockHand { db: hand.db, slot: slot + 1, ..ClockHand::default() };
             } else if volatile && table.segment_earliest_ms(segment) == NEVER {
                 hand.bucket = KeyTable::segment_start(segment + 1);
                 hand.place = 0;
@@ -276,7 +276,7 @@ impl Store {
 }
 
 /// The key of the entry under the hand.
-fn entry_key(dbs: &[super::Db], hand: Hand) -> Option<&[u8]> {
+fn entry_key(dbs: &[super::Db], hand: ClockHand) -> Option<&[u8]> {
     let table = dbs.get(hand.db)?.table(hand.slot)?;
     table.table.entry_in(hand.bucket, hand.place).map(Entry::key)
 }

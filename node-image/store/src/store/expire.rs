@@ -8,7 +8,7 @@
 //!
 //! Not known here: how often the cycle runs, and how a DEL reaches replicas.
 
-use super::{ExpiryRule, Place, Store, db::Db};
+use super::{ExpiryRule, KeyLocation, Store, db::Db};
 use crate::{entry::Entry, value::Value};
 
 /// Tables passed by for the price of one step.
@@ -44,7 +44,7 @@ pub struct ExpireProgress {
 
 impl Store {
     /// Removes a key whose time has come, and remembers to report it.
-    pub(super) fn expire(&mut self, db: usize, place: Place, key: &[u8]) {
+    pub(super) fn expire(&mut self, db: usize, place: KeyLocation, key: &[u8]) {
         if let Some(entry) = self.remove_at(db, place, key) {
             self.expired.push(Expired { db, key: entry.key().into(), fields: None });
             self.graveyard.bury_entry(entry);
@@ -106,7 +106,7 @@ impl Store {
     fn expire_fields(
         &mut self,
         db: usize,
-        place: Place,
+        place: KeyLocation,
         key: &[u8],
         now_ms: i64,
         wanted: usize,
@@ -151,8 +151,8 @@ impl Store {
     fn expire_table(&mut self, now_ms: i64, left: &mut usize, progress: &mut ExpireProgress) {
         let Cursor { db, slot, .. } = self.expire_cursor;
         let is_hidden = self.is_hidden(slot);
-        let mut due: Vec<(Place, Box<[u8]>)> = Vec::new();
-        let mut due_fields: Vec<(Place, Box<[u8]>)> = Vec::new();
+        let mut due: Vec<(KeyLocation, Box<[u8]>)> = Vec::new();
+        let mut due_fields: Vec<(KeyLocation, Box<[u8]>)> = Vec::new();
         while *left > 0 {
             let segment = self.expire_cursor.segment;
             let Some(table) = self.dbs.get_mut(db).and_then(|db| db.table_mut(slot)) else {
@@ -181,7 +181,7 @@ impl Store {
                     _ => continue,
                 };
                 let hash = self.config.seed.hash(entry.key());
-                list.push((Place { slot, hash }, entry.key().into()));
+                list.push((KeyLocation { slot, hash }, entry.key().into()));
             }
             progress.expired += due.len();
             for (place, key) in due.drain(..) {

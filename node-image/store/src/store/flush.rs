@@ -33,7 +33,7 @@ pub(crate) struct Flushed {
 
 /// A value that goes in pieces.
 #[derive(Debug)]
-struct Buried {
+struct LazyValue {
     value: Value,
     /// Pieces and bytes that are left of it.
     pieces: usize,
@@ -42,24 +42,24 @@ struct Buried {
 
 /// What is unhooked and still to be freed.
 #[derive(Debug, Default)]
-pub(crate) struct Graveyard {
+pub(crate) struct LazyFreeQueue {
     /// A running cut may still read some of them; the last to hold one buries it. With the bytes
     /// that are left of each.
     tables: Vec<(Arc<Flushed>, usize)>,
-    values: Vec<Buried>,
+    values: Vec<LazyValue>,
     bytes: usize,
     /// Keys of tables, and values, that have been freed.
     freed: u64,
 }
 
-impl Graveyard {
+impl LazyFreeQueue {
     /// Frees a value, or keeps it for later when that would take long.
     pub(super) fn bury_value(&mut self, value: Value) {
         let pieces = value.pieces();
         if pieces > PIECES_AT_ONCE {
             let bytes = value.heap_bytes();
             self.bytes += bytes;
-            self.values.push(Buried { value, pieces, bytes });
+            self.values.push(LazyValue { value, pieces, bytes });
         }
     }
 
@@ -122,7 +122,7 @@ impl Graveyard {
         });
         let alone = large.len();
         for (bytes, value) in large {
-            self.values.push(Buried { pieces: value.pieces(), value, bytes });
+            self.values.push(LazyValue { pieces: value.pieces(), value, bytes });
         }
         match taken {
             Some(count) => {

@@ -4,7 +4,7 @@
 
 use super::Store;
 use crate::{
-    entry::{Content, Fresh},
+    entry::{Content, NewValue},
     number::IntText,
     string::Text,
     value::Value,
@@ -61,7 +61,7 @@ impl Store {
             self.cuts.before_change(id, place.slot, place.hash, entry);
             entry.set_cut(self.cuts.now());
             entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
-            entry.replace(Fresh::Int(new));
+            entry.replace(NewValue::Int(new));
         }
         Some(changed)
     }

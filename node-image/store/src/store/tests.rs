@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    CutFilter, CutProgress,
+    SnapshotFilter, SnapshotProgress,
     hash::Hash,
     list::{End, List},
     sorted_set::SortedSet,
@@ -139,12 +139,12 @@ fn slices_of_a_flush(mut store: Store, limits: &Limits) -> usize {
     let mut hash = Hash::new();
     (0..5_000).for_each(|n| _ = hash.set(&number(n), b"v", limits));
     store.insert(0, b"hash", hash.into(), None, 0);
-    let cut = store.begin_cut(CutFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     store.flush_all();
     // The cut has the last copy now.
     while store.reclaim(100) {}
     let mut seen = 0;
-    while store.scan_cut(cut, 1000, &mut |_| seen += 1) == CutProgress::Running {}
+    while store.scan_cut(cut, 1000, &mut |_| seen += 1) == SnapshotProgress::Running {}
     assert_eq!(seen, 1);
     let mut slices = 1;
     while store.reclaim(100) {

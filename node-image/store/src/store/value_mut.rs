@@ -8,8 +8,8 @@
 use std::ops::{Deref, DerefMut};
 
 use crate::{
-    cut::Apart,
-    entry::{Entry, Fresh},
+    entry::{Entry, NewValue},
+    snapshot::RetainedClone,
     value::Value,
 };
 
@@ -22,7 +22,7 @@ pub struct ValueMut<'a> {
     pub(super) entry_bytes: &'a mut usize,
     pub(super) fields: FieldCount<'a>,
     /// Clones that cuts keep of it.
-    pub(super) apart: Vec<Apart<'a>>,
+    pub(super) apart: Vec<RetainedClone<'a>>,
 }
 
 /// Who counts hashes with fields that expire: the slot's table and the database.
@@ -81,7 +81,7 @@ impl Drop for ValueMut<'_> {
                 value.heap_bytes()
             }
             Held::Copied(value, entry) => {
-                entry.replace(Fresh::of(value));
+                entry.replace(NewValue::of(value));
                 entry.bytes()
             }
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::entry::Fresh;
+use crate::entry::NewValue;
 
 const SEED: HashSeed = HashSeed([9; 16]);
 
@@ -20,7 +20,7 @@ fn hash(number: u32) -> u32 {
 fn insert(table: &mut KeyTable, number: u32) {
     if table.locate(hash(number), &name(number)).is_none() {
         let deadline_ms = if number.is_multiple_of(3) { NEVER } else { i64::from(number) };
-        let fresh = Fresh::Int(i64::from(number));
+        let fresh = NewValue::Int(i64::from(number));
         let entry = Entry::new(&name(number), fresh, deadline_ms, hash(number));
         table.insert(hash(number), entry, &SEED);
     }

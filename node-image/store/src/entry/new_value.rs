@@ -6,7 +6,7 @@ use crate::value::Value;
 
 /// What is written into an entry.
 #[derive(Debug)]
-pub(crate) enum Fresh<'a> {
+pub(crate) enum NewValue<'a> {
     /// A string that is a number.
     Int(i64),
     /// A string of at most [`INLINE_BYTES_MAX`].
@@ -17,7 +17,7 @@ pub(crate) enum Fresh<'a> {
     Value(Value),
 }
 
-impl<'a> Fresh<'a> {
+impl<'a> NewValue<'a> {
     /// The best form of a string.
     pub(crate) fn text(bytes: &'a [u8]) -> Self {
         if let Some(number) = crate::number::parse_i64(bytes) {

@@ -10,18 +10,18 @@
 //! ```
 //!
 //! *Never at both* is checked with every event (`checks.rs`), *never at neither* whenever somebody
-//! begins to serve (`lists.rs`). Not known here: how keys travel.
+//! begins to serve (`acked_writes.rs`). Not known here: how keys travel.
 
 use std::collections::BTreeMap;
 
-use holdfast_cluster::handover::{Arrival, Departure, News, Step, Verdict};
+use holdfast_cluster::slot_handoff::{SourceEvent, SourceState, Step, TargetState, Verdict};
 use holdfast_cluster::{ClusterCommand, Reply, TransitChange};
 use holdfast_wire::slot::SlotSet;
 
-use crate::lists::bits;
+use crate::acked_writes::bits;
+use crate::liveness::{is_heir, silence_ms};
 use crate::network::HostId;
 use crate::replication::SAMPLES;
-use crate::stages::{is_heir, silence_ms};
 use crate::world::{Due, START_MS, World};
 
 /// Between two looks of the shells while the slots move, and afterwards.
@@ -54,7 +54,7 @@ struct Move {
     /// The sample slot among those that move.
     sample: usize,
     slots: SlotSet,
-    course: Departure,
+    course: SourceState,
     /// The life of the source to which `course` belongs.
     course_life: u32,
     asked: Option<(Question, u64)>,
@@ -63,7 +63,7 @@ struct Move {
     gone_since: Option<u64>,
     /// TAKE is on its way: when it comes at the earliest, and its epoch.
     take: Option<(u64, u64)>,
-    arrival: Option<Arrival>,
+    arrival: Option<TargetState>,
     claim: Option<u64>,
     /// Questions of the source's replicas.
     heirs: BTreeMap<HostId, u64>,
@@ -89,7 +89,7 @@ pub fn moved(world: &mut World) -> Result<(), String> {
     }
     world.replicate_ms = usual_ms;
     one.run(world, LOOK_MS[1], lasts_ms + LOOK_MS[1], |_| false)?;
-    let bound = crate::life::HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
+    let bound = crate::scenario::HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
     one.run(world, LOOK_MS[1], bound, Move::is_over)?;
     // A replica may still want to know.
     one.run(world, LOOK_MS[1], 1000, |_| false)?;
@@ -97,7 +97,7 @@ pub fn moved(world: &mut World) -> Result<(), String> {
         return Err(format!("M1: {bound} ms after the faults the source is {:?}", one.course));
     }
     world.coverage.fault(match one.course {
-        Departure::Moved => "slots that left their source",
+        SourceState::Moved => "slots that left their source",
         _ => "slots that stayed",
     });
     Ok(())
@@ -148,13 +148,13 @@ impl Move {
             lives,
             sample,
             slots: SlotSet::from_ranges(&[(SAMPLES[sample], SAMPLES[sample] + 9)]),
-            course: Departure::Flowing,
+            course: SourceState::Flowing,
             course_life: lives[0],
             asked: None,
             leave: None,
             gone_since: None,
             take: None,
-            arrival: Some(Arrival::Flowing),
+            arrival: Some(TargetState::Flowing),
             claim: None,
             heirs: BTreeMap::new(),
         };
@@ -180,17 +180,17 @@ impl Move {
     /// How far it has come, from 0 to 5.
     fn stage(&self) -> usize {
         match (self.course, self.arrival) {
-            (Departure::Flowing, _) => 0,
-            (Departure::Asking, _) => 1,
-            (Departure::Closing(_), _) => 2,
-            (Departure::Bound, Some(Arrival::Flowing)) => 3,
-            (Departure::Bound, Some(Arrival::Claiming)) => 4,
+            (SourceState::Flowing, _) => 0,
+            (SourceState::Asking, _) => 1,
+            (SourceState::Closing(_), _) => 2,
+            (SourceState::Bound, Some(TargetState::Flowing)) => 3,
+            (SourceState::Bound, Some(TargetState::Claiming)) => 4,
             _ => 5,
         }
     }
 
     fn is_over(&self) -> bool {
-        matches!(self.course, Departure::Moved | Departure::Stayed)
+        matches!(self.course, SourceState::Moved | SourceState::Stayed)
     }
 
     fn run(
@@ -228,7 +228,7 @@ impl Move {
             return Ok(());
         }
         if std::mem::replace(&mut self.course_life, place.life) != place.life {
-            self.course = if place.closed == 0 { Departure::Stayed } else { Departure::Bound };
+            self.course = if place.closed == 0 { SourceState::Stayed } else { SourceState::Bound };
             (self.asked, self.gone_since) = (None, None);
         }
         if self.is_over() {
@@ -236,7 +236,7 @@ impl Move {
         }
         let Some(news) = self.news(world) else { return Ok(()) };
         let (question, order) = match self.course.on(news) {
-            Step::Nothing if self.course == Departure::Moved => {
+            Step::Nothing if self.course == SourceState::Moved => {
                 world.hosts[self.source].closed = 0;
                 return Ok(());
             }
@@ -264,31 +264,33 @@ impl Move {
     }
 
     /// What the source learns by this look.
-    fn news(&mut self, world: &mut World) -> Option<News> {
+    fn news(&mut self, world: &mut World) -> Option<SourceEvent> {
         let routing = world.routing(self.source)?;
         if routing.owner(self.slots.iter().next()?).is_none_or(|owner| owner.id != routing.my_id) {
-            return Some(News::Claimed);
+            return Some(SourceEvent::Claimed);
         }
         if let Some((question, token)) = self.asked {
             let answer = world.answers.remove(&token)?;
             self.asked = None;
             match (question, answer) {
                 (Question::Leave, Ok(Reply::Integer(epoch))) => self.leave = Some(epoch as u64),
-                (Question::Leave, _) => return Some(News::GiveUp),
-                (Question::Outcome, Ok(_)) => return Some(News::Void),
+                (Question::Leave, _) => return Some(SourceEvent::GiveUp),
+                (Question::Outcome, Ok(_)) => return Some(SourceEvent::Void),
                 (Question::Keep, Ok(_)) => {
                     world.coverage.fault("slots kept from a target that was gone");
-                    return Some(News::Kept);
+                    return Some(SourceEvent::Kept);
                 }
                 (_, Err(_)) => {}
             }
         }
         let stands = !self.is_hung_up(world) && self.passes(world) && self.arrival.is_some();
-        if self.course == Departure::Bound {
-            return (!stands).then(|| if self.is_gone(world) { News::Gone } else { News::Silence });
+        if self.course == SourceState::Bound {
+            return (!stands).then(|| {
+                if self.is_gone(world) { SourceEvent::Gone } else { SourceEvent::Silence }
+            });
         }
         if !stands {
-            return Some(News::GiveUp);
+            return Some(SourceEvent::GiveUp);
         }
         let lists = world.hosts[self.source].lists;
         world.hosts[self.target].lists.take_in(self.sample, &lists);
@@ -297,9 +299,13 @@ impl Move {
         let has_it = |host: HostId| world.hosts[host].lists.has(self.sample);
         let knows = |host: HostId| !world.hosts[host].heard.leaving.is_empty();
         match self.course {
-            Departure::Flowing => replicas(self.target).all(has_it).then_some(News::NearlyDone),
-            Departure::Asking if replicas(self.source).all(knows) => self.leave.map(News::MayLeave),
-            Departure::Closing(_) => Some(News::AllSent),
+            SourceState::Flowing => {
+                replicas(self.target).all(has_it).then_some(SourceEvent::NearlyDone)
+            }
+            SourceState::Asking if replicas(self.source).all(knows) => {
+                self.leave.map(SourceEvent::MayLeave)
+            }
+            SourceState::Closing(_) => Some(SourceEvent::AllSent),
             _ => None,
         }
     }

@@ -12,7 +12,7 @@ use std::cell::Cell;
 
 use holdfast_wire::slot::{Slot, key_slot, slot_prefix};
 
-use super::{Place, Store, StoreConfig};
+use super::{KeyLocation, Store, StoreConfig};
 use crate::entry::Content;
 use crate::table::keys::{KeyTable, prefetch};
 use crate::value::Value;
@@ -25,22 +25,28 @@ const KEY_BYTES_MAX: usize = 256;
 
 /// Keys whose places are known.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct LocationCache {
     /// That of the command that runs.
     key: Vec<u8>,
-    place: Place,
+    place: KeyLocation,
     /// Those of commands to come, one behind the other.
     ahead: Vec<u8>,
     /// Where each of them ends, and its place.
-    places: Vec<(usize, Place)>,
+    places: Vec<(usize, KeyLocation)>,
     /// The next of them.
     next: Cell<usize>,
 }
 
-impl Known {
+impl LocationCache {
     pub(super) fn new(config: StoreConfig) -> Self {
-        let place = Place::of(config, b"");
-        Known { key: Vec::new(), place, ahead: Vec::new(), places: Vec::new(), next: Cell::new(0) }
+        let place = KeyLocation::of(config, b"");
+        LocationCache {
+            key: Vec::new(),
+            place,
+            ahead: Vec::new(),
+            places: Vec::new(),
+            next: Cell::new(0),
+        }
     }
 
     fn clear_ahead(&mut self) {
@@ -49,7 +55,7 @@ impl Known {
         self.next.set(0);
     }
 
-    fn add_ahead(&mut self, key: &[u8], place: Place) {
+    fn add_ahead(&mut self, key: &[u8], place: KeyLocation) {
         if key.len() <= KEY_BYTES_MAX {
             self.ahead.extend_from_slice(key);
             self.places.push((self.ahead.len(), place));
@@ -57,7 +63,7 @@ impl Known {
     }
 
     /// The place of a key among those ahead, if it is the next one or the one behind that.
-    fn find_ahead(&self, key: &[u8]) -> Option<Place> {
+    fn find_ahead(&self, key: &[u8]) -> Option<KeyLocation> {
         let next = self.next.get();
         for at in next..(next + 2).min(self.places.len()) {
             let start = at.checked_sub(1).and_then(|at| self.places.get(at)).map_or(0, |p| p.0);
@@ -71,10 +77,10 @@ impl Known {
     }
 }
 
-impl Place {
-    fn of(config: StoreConfig, key: &[u8]) -> Place {
+impl KeyLocation {
+    fn of(config: StoreConfig, key: &[u8]) -> KeyLocation {
         let slot = if config.cluster { usize::from(key_slot(key).0) } else { 0 };
-        Place { slot, hash: config.seed.hash(key) }
+        KeyLocation { slot, hash: config.seed.hash(key) }
     }
 }
 
@@ -87,18 +93,18 @@ fn likely_value<'t>((table, hash): &(&'t KeyTable, u32)) -> Option<&'t Value> {
 }
 
 impl Store {
-    pub(crate) fn place(&self, key: &[u8]) -> Place {
+    pub(crate) fn place(&self, key: &[u8]) -> KeyLocation {
         if self.known.key == key {
             return self.known.place;
         }
-        self.known.find_ahead(key).unwrap_or_else(|| Place::of(self.config, key))
+        self.known.find_ahead(key).unwrap_or_else(|| KeyLocation::of(self.config, key))
     }
 
     /// A command on this key is about to run: the key's slot, in cluster mode.
     pub fn attend(&mut self, key: &[u8]) -> Option<Slot> {
         if self.known.key != key {
             let found = self.known.find_ahead(key);
-            let place = found.unwrap_or_else(|| Place::of(self.config, key));
+            let place = found.unwrap_or_else(|| KeyLocation::of(self.config, key));
             if key.len() > KEY_BYTES_MAX {
                 return self.config.cluster.then_some(Slot(place.slot as u16));
             }
@@ -116,7 +122,7 @@ impl Store {
         // They have the same tag more often than not.
         let alike = keys.first().and_then(|key| slot_prefix(key)).map(|start| (start, slot));
         self.bring(db, keys.iter().copied(), alike);
-        let is_there = |(_, place): &(usize, Place)| place.slot == usize::from(slot.0);
+        let is_there = |(_, place): &(usize, KeyLocation)| place.slot == usize::from(slot.0);
         self.known.places.len() == keys.len() && self.known.places.iter().all(is_there)
     }
 
@@ -140,9 +146,9 @@ impl Store {
         for (ahead, key) in tables.iter_mut().zip(keys) {
             let place = match alike {
                 Some((start, slot)) if key.starts_with(start) => {
-                    Place { slot: usize::from(slot.0), hash: self.config.seed.hash(key) }
+                    KeyLocation { slot: usize::from(slot.0), hash: self.config.seed.hash(key) }
                 }
-                _ => Place::of(self.config, key),
+                _ => KeyLocation::of(self.config, key),
             };
             self.known.add_ahead(key, place);
             if let Some(table) = db.table(place.slot) {

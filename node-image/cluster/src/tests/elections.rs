@@ -7,7 +7,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::Slot;
 
 use crate::harness::Net;
-use crate::{ClusterCommand, Event, FailoverKind, HandOver, RoleChange};
+use crate::{ClusterCommand, Event, FailoverKind, RoleChange, SwitchoverResult};
 
 /// Sends node 0 a request for votes by a replica, as if from the network.
 fn request(net: &mut Net, from: usize, epoch: u64) {
@@ -297,7 +297,7 @@ fn a_primary_that_leaves_hands_over_first() {
     let new = net.id(3);
     net.feed(0, Event::Leave { deadline_ms: 5000 });
     let took = net.run_until("an end", |net| net.hosts[0].hand_over.is_some());
-    assert_eq!(net.hosts[0].hand_over, Some(HandOver::Done));
+    assert_eq!(net.hosts[0].hand_over, Some(SwitchoverResult::Done));
     assert!(took < 200, "{took} ms");
     net.run(200);
     assert_eq!(net.owner_of(0), new);
@@ -307,11 +307,11 @@ fn a_primary_that_leaves_hands_over_first() {
 fn a_primary_without_an_heir_and_a_replica_leave_at_once() {
     let mut net = Net::cluster(3, 1);
     net.feed(3, Event::Leave { deadline_ms: 5000 });
-    assert_eq!(net.hosts[3].hand_over, Some(HandOver::Done));
+    assert_eq!(net.hosts[3].hand_over, Some(SwitchoverResult::Done));
     net.kill(3);
     net.run(500);
     net.feed(0, Event::Leave { deadline_ms: 5000 });
-    assert_eq!(net.hosts[0].hand_over, Some(HandOver::Failed));
+    assert_eq!(net.hosts[0].hand_over, Some(SwitchoverResult::Failed));
 }
 
 /// The story: three primaries were ended right after their replicas had been told to stay replicas,
@@ -324,7 +324,7 @@ fn a_replica_that_shall_not_fail_over_takes_no_hand_over_either() {
     net.feed(3, Event::Reconfigured(Box::new(config)));
     net.feed(0, Event::Leave { deadline_ms: 5000 });
     let took = net.run_until("an end", |net| net.hosts[0].hand_over.is_some());
-    assert_eq!(net.hosts[0].hand_over, Some(HandOver::Failed));
+    assert_eq!(net.hosts[0].hand_over, Some(SwitchoverResult::Failed));
     assert!(took < 1000, "{took} ms");
     assert_eq!(net.owner_of(0), old);
 }

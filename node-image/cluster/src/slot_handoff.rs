@@ -18,7 +18,7 @@
 
 /// What the source knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Departure {
+pub enum SourceState {
     /// Keys and changes flow; the slots are served here.
     Flowing,
     /// The same, while it is made durable, and known to this node's replicas, that the target may
@@ -36,7 +36,7 @@ pub enum Departure {
 
 /// What the source hears.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum News {
+pub enum SourceEvent {
     /// Little is left to send.
     NearlyDone,
     /// It is durable and known to the replicas that the target may claim, with at most this epoch.
@@ -84,7 +84,7 @@ pub enum Step {
     Revoke,
 }
 
-impl Departure {
+impl SourceState {
     /// True while the slots are not served here although they may still be this node's.
     #[cfg(test)]
     fn is_closed(self) -> bool {
@@ -92,23 +92,29 @@ impl Departure {
     }
 
     /// Takes news and tells what follows.
-    pub fn on(&mut self, news: News) -> Step {
+    pub fn on(&mut self, news: SourceEvent) -> Step {
         let (next, step) = match (*self, news) {
             (Self::Stayed, _) => (Self::Stayed, Step::Nothing),
-            (_, News::Claimed) => (Self::Moved, Step::Nothing),
-            (Self::Flowing, News::NearlyDone) => (Self::Asking, Step::AskLeave),
-            (Self::Flowing, News::GiveUp) => (Self::Stayed, Step::Nothing),
-            (Self::Asking, News::MayLeave(epoch_max)) => (Self::Closing(epoch_max), Step::Close),
-            (Self::Asking, News::MayNot) => (Self::Flowing, Step::Nothing),
-            (Self::Asking, News::GiveUp) => (Self::Stayed, Step::Revoke),
-            (Self::Closing(epoch_max), News::AllSent) => (Self::Bound, Step::SayTake(epoch_max)),
-            (Self::Closing(_), News::GiveUp) => (Self::Stayed, Step::Open),
-            (Self::Closing(_), News::TooSlow) => (Self::Flowing, Step::Open),
-            (Self::Bound, News::NotNow) => (Self::Flowing, Step::Open),
-            (Self::Bound, News::Void | News::Kept) => (Self::Stayed, Step::Open),
-            (Self::Bound, News::Gone) => (Self::Bound, Step::Keep),
+            (_, SourceEvent::Claimed) => (Self::Moved, Step::Nothing),
+            (Self::Flowing, SourceEvent::NearlyDone) => (Self::Asking, Step::AskLeave),
+            (Self::Flowing, SourceEvent::GiveUp) => (Self::Stayed, Step::Nothing),
+            (Self::Asking, SourceEvent::MayLeave(epoch_max)) => {
+                (Self::Closing(epoch_max), Step::Close)
+            }
+            (Self::Asking, SourceEvent::MayNot) => (Self::Flowing, Step::Nothing),
+            (Self::Asking, SourceEvent::GiveUp) => (Self::Stayed, Step::Revoke),
+            (Self::Closing(epoch_max), SourceEvent::AllSent) => {
+                (Self::Bound, Step::SayTake(epoch_max))
+            }
+            (Self::Closing(_), SourceEvent::GiveUp) => (Self::Stayed, Step::Open),
+            (Self::Closing(_), SourceEvent::TooSlow) => (Self::Flowing, Step::Open),
+            (Self::Bound, SourceEvent::NotNow) => (Self::Flowing, Step::Open),
+            (Self::Bound, SourceEvent::Void | SourceEvent::Kept) => (Self::Stayed, Step::Open),
+            (Self::Bound, SourceEvent::Gone) => (Self::Bound, Step::Keep),
             // It is too late to give up.
-            (Self::Bound, News::Silence | News::GiveUp) => (Self::Bound, Step::AskOutcome),
+            (Self::Bound, SourceEvent::Silence | SourceEvent::GiveUp) => {
+                (Self::Bound, Step::AskOutcome)
+            }
             (stage, _) => (stage, Step::Nothing),
         };
         *self = next;
@@ -118,7 +124,7 @@ impl Departure {
 
 /// What the target knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Arrival {
+pub enum TargetState {
     /// Keys and changes flow.
     Flowing,
     /// The claim is on its way to the disk, or known to the cluster already.
@@ -134,7 +140,7 @@ pub enum Verdict {
     Wait,
 }
 
-impl Arrival {
+impl TargetState {
     /// TAKE: true when a claim is to be made.
     pub fn take(&mut self) -> bool {
         std::mem::replace(self, Self::Claiming) == Self::Flowing

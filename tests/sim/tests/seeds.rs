@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
-use holdfast_sim::live;
+use holdfast_sim::simulate;
 
 #[test]
 fn twenty_lives_keep_every_invariant() {
     for seed in 1..=20 {
-        if let Err(failure) = live(seed, None, false) {
+        if let Err(failure) = simulate(seed, None, false) {
             panic!("{failure}");
         }
     }
@@ -15,5 +15,5 @@ fn twenty_lives_keep_every_invariant() {
 
 #[test]
 fn a_seed_replays_to_the_letter() {
-    assert_eq!(live(3, None, false), live(3, None, false));
+    assert_eq!(simulate(3, None, false), simulate(3, None, false));
 }

@@ -61,7 +61,7 @@ impl Lists {
 
 /// What was acknowledged.
 #[derive(Debug, Clone, Default)]
-pub struct Truth {
+pub struct Acknowledged {
     /// Elements, by slot.
     acknowledged: [u32; COUNT],
     /// Who took each slot over last, and by which configuration epoch.
@@ -72,7 +72,7 @@ pub struct Truth {
     pub lost: u64,
 }
 
-impl Truth {
+impl Acknowledged {
     /// This host acknowledged an element in each of these slots.
     pub fn append(&mut self, host: HostId, place: &mut Host, slots: u16) {
         for at in bits(slots) {
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn who_serves_less_than_it_held_is_found_and_a_late_replica_is_not() {
         let mut hosts: Vec<Host> = (0..3).map(Host::new).collect();
-        let mut truth = Truth::default();
+        let mut truth = Acknowledged::default();
         truth.take_over(0, 1, 1, &mut hosts).unwrap();
         (0..5).for_each(|_| truth.append(0, &mut hosts[0], 1));
         let primary = hosts[0].lists;

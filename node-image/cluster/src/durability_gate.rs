@@ -2,7 +2,7 @@
 //!
 //! A new configuration epoch or a claim on slots may not be told to anybody before it is durable,
 //! yet heartbeats never wait. So a claim changes the node's own view at once, but until its ticket
-//! is durable every packet still says what was true before ([`Told`]), and routing and role are
+//! is durable every packet still says what was true before ([`Announced`]), and routing and role are
 //! held back. A crash in between forgets a claim that nobody heard of.
 //!
 //!   close_gate ─ the state changes ─ persist(ticket) ─ ... ─ persisted(ticket) ─ everybody hears
@@ -21,7 +21,7 @@ use crate::ready::{LogLevel, Persist};
 
 /// What packets say of us while a claim is not durable.
 #[derive(Debug, Clone)]
-pub(crate) struct Told {
+pub(crate) struct Announced {
     pub(crate) primary: Option<NodeId>,
     pub(crate) config_epoch: u64,
     pub(crate) slots: SlotSet,
@@ -87,7 +87,7 @@ impl Node {
             // A second claim before the first is durable: both wait for the second.
             Some(told) => told.until = None,
             None => {
-                self.told = Some(Told {
+                self.told = Some(Announced {
                     primary: self.primary,
                     config_epoch: self.own_config_epoch(),
                     slots: self.own_slots(),
@@ -100,7 +100,7 @@ impl Node {
     pub(crate) fn persisted(&mut self, ticket: Ticket) {
         self.durable = self.durable.max(ticket);
         self.disk_failed = None;
-        let is_open = |told: &mut Told| told.until.is_some_and(|until| until <= self.durable);
+        let is_open = |told: &mut Announced| told.until.is_some_and(|until| until <= self.durable);
         if let Some(told) = self.told.take_if(is_open) {
             self.reroute = true;
             // A new epoch of a node without slots is no news to anybody: its heartbeats will do.

@@ -14,7 +14,7 @@ const SOON_MS: u64 = u128::BITS as u64;
 
 /// See the head of this file.
 #[derive(Debug)]
-pub(crate) struct Calendar<T> {
+pub(crate) struct EventQueue<T> {
     soon: Vec<VecDeque<T>>,
     /// A bit for each place of the ring that holds something.
     taken: u128,
@@ -22,7 +22,7 @@ pub(crate) struct Calendar<T> {
     number: u64,
 }
 
-impl<T> Calendar<T> {
+impl<T> EventQueue<T> {
     pub(crate) fn new() -> Self {
         let soon = (0..SOON_MS).map(|_| VecDeque::new()).collect();
         Self { soon, taken: 0, later: BTreeMap::new(), number: 0 }
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn things_are_due_by_their_moments_and_then_as_they_came() {
-        let mut calendar = Calendar::new();
+        let mut calendar = EventQueue::new();
         for (ms, name) in [(200, 'c'), (127, 'b'), (0, 'a'), (5000, 'e')] {
             calendar.put(1000, ms, name);
         }

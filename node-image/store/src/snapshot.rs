@@ -21,7 +21,7 @@
 //! cut, so exchanging two of them changes nothing for it.
 //!
 //! A value is handed over as a clone, which shares all nodes of a large collection; what it costs
-//! is counted in `cut/side.rs`.
+//! is counted in `snapshot/side_buffer.rs`.
 //!
 //! Not known here: files and sockets. Who scans decides how much per slice.
 
@@ -36,10 +36,10 @@ use crate::{
     value::Value,
 };
 
-mod side;
+mod side_buffer;
 
-pub(crate) use side::Apart;
-use side::Side;
+pub(crate) use side_buffer::RetainedClone;
+use side_buffer::SideBuffer;
 
 const NUMBER_MASK: u32 = (1 << CUT_BITS) - 1;
 
@@ -50,11 +50,11 @@ fn is_newer(entry: u32, cut: u32) -> bool {
 
 /// Names a running cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct CutId(u64);
+pub struct SnapshotId(u64);
 
 /// Which entries a cut is about.
 #[derive(Clone, Debug)]
-pub enum CutFilter {
+pub enum SnapshotFilter {
     /// All of them.
     All,
     /// The keys of these slots.
@@ -63,7 +63,7 @@ pub enum CutFilter {
 
 /// One entry as it was at the cut.
 #[derive(Clone, Copy, Debug)]
-pub struct CutEntry<'a> {
+pub struct SnapshotEntry<'a> {
     /// Its database.
     pub db: usize,
     /// Its key.
@@ -79,7 +79,7 @@ pub struct CutEntry<'a> {
 
 /// How far a cut is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CutProgress {
+pub enum SnapshotProgress {
     /// There is more to scan.
     Running,
     /// Everything was given out, and the cut is gone.
@@ -88,7 +88,7 @@ pub enum CutProgress {
 
 /// A table that was flushed before the cursor had passed it.
 #[derive(Debug)]
-struct Orphan {
+struct FlushedTable {
     db: usize,
     slot: usize,
     table: Arc<Flushed>,
@@ -96,10 +96,10 @@ struct Orphan {
 }
 
 #[derive(Debug)]
-struct Cut {
-    id: CutId,
+struct Snapshot {
+    id: SnapshotId,
     number: u32,
-    filter: CutFilter,
+    filter: SnapshotFilter,
     config: StoreConfig,
     /// The database by its id, the slot, and the place in its table.
     db: usize,
@@ -108,13 +108,13 @@ struct Cut {
     walked: bool,
     /// The number that each database had, by its id.
     labels: Vec<usize>,
-    side: Side,
-    orphans: Vec<Orphan>,
+    side: SideBuffer,
+    orphans: Vec<FlushedTable>,
     /// Orphans that were given out whole, still to be freed in slices.
     spent: Vec<Arc<Flushed>>,
 }
 
-impl Cut {
+impl Snapshot {
     /// Whether the cursor is past the place of that hash.
     fn has_passed(&self, db: usize, slot: usize, hash: u32) -> bool {
         self.walked
@@ -124,7 +124,9 @@ impl Cut {
 
     fn wants_slot(&self, slot: usize) -> bool {
         match &self.filter {
-            CutFilter::Slots(slots) if self.config.cluster => slots.contains(Slot(slot as u16)),
+            SnapshotFilter::Slots(slots) if self.config.cluster => {
+                slots.contains(Slot(slot as u16))
+            }
             _ => true,
         }
     }
@@ -132,7 +134,7 @@ impl Cut {
     fn wants(&self, slot: usize, entry: &Entry) -> bool {
         !is_newer(entry.cut(), self.number)
             && match &self.filter {
-                CutFilter::Slots(slots) if !self.config.cluster => {
+                SnapshotFilter::Slots(slots) if !self.config.cluster => {
                     slots.contains(key_slot(entry.key()))
                 }
                 _ => self.wants_slot(slot),
@@ -143,7 +145,7 @@ impl Cut {
         self.labels.get(db).copied().unwrap_or(db)
     }
 
-    fn drain_side(&mut self, budget: &mut usize, sink: &mut dyn FnMut(CutEntry<'_>)) {
+    fn drain_side(&mut self, budget: &mut usize, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
         while *budget > 0
             && let Some((db, entry)) = self.side.pop()
         {
@@ -152,7 +154,7 @@ impl Cut {
         }
     }
 
-    fn scan_orphans(&mut self, budget: &mut usize, sink: &mut dyn FnMut(CutEntry<'_>)) {
+    fn scan_orphans(&mut self, budget: &mut usize, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
         while *budget > 0
             && let Some(mut orphan) = self.orphans.pop()
         {
@@ -172,7 +174,7 @@ impl Cut {
         }
     }
 
-    fn walk(&mut self, dbs: &[Db], budget: &mut usize, sink: &mut dyn FnMut(CutEntry<'_>)) {
+    fn walk(&mut self, dbs: &[Db], budget: &mut usize, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
         while *budget > 0 {
             let Some(db) = dbs.iter().find(|db| db.id == self.db) else {
                 self.walked = true;
@@ -202,23 +204,23 @@ impl Cut {
     }
 }
 
-fn show(db: usize, entry: &Entry, sink: &mut dyn FnMut(CutEntry<'_>)) {
+fn show(db: usize, entry: &Entry, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
     let value = entry.value();
     let (expiry_ms, access) = (entry.expiry_ms(), entry.access());
-    sink(CutEntry { db, key: entry.key(), value: &value, expiry_ms, access });
+    sink(SnapshotEntry { db, key: entry.key(), value: &value, expiry_ms, access });
 }
 
 /// All running cuts, and the number that writes give to entries now.
 #[derive(Debug, Default)]
-pub(crate) struct Cuts {
-    running: Vec<Cut>,
+pub(crate) struct Snapshots {
+    running: Vec<Snapshot>,
     now: u32,
     begun: u64,
     /// No entry's number is further behind than this.
     oldest_age: u32,
 }
 
-impl Cuts {
+impl Snapshots {
     /// The number for an entry that is written now.
     pub(crate) fn now(&self) -> u32 {
         self.now
@@ -231,13 +233,13 @@ impl Cuts {
 
     /// Whether a change of the entry would be handed to a cut first.
     pub(crate) fn would_take(&self, db: usize, slot: usize, hash: u32, entry: &Entry) -> bool {
-        let takes = |cut: &Cut| !cut.has_passed(db, slot, hash) && cut.wants(slot, entry);
+        let takes = |cut: &Snapshot| !cut.has_passed(db, slot, hash) && cut.wants(slot, entry);
         self.running.iter().any(takes)
     }
 
     /// Whether a change of the entry would be handed to this cut first.
-    fn takes(&self, id: CutId, db: usize, slot: usize, hash: u32, entry: &Entry) -> bool {
-        let takes = |cut: &Cut| !cut.has_passed(db, slot, hash) && cut.wants(slot, entry);
+    fn takes(&self, id: SnapshotId, db: usize, slot: usize, hash: u32, entry: &Entry) -> bool {
+        let takes = |cut: &Snapshot| !cut.has_passed(db, slot, hash) && cut.wants(slot, entry);
         self.running.iter().find(|cut| cut.id == id).is_some_and(takes)
     }
 
@@ -264,7 +266,7 @@ impl Cuts {
     }
 
     /// The clones that cuts keep of a value that changes now.
-    pub(crate) fn apart(&mut self, db: usize, key: &[u8]) -> Vec<Apart<'_>> {
+    pub(crate) fn apart(&mut self, db: usize, key: &[u8]) -> Vec<RetainedClone<'_>> {
         self.running.iter_mut().filter_map(|cut| cut.side.apart(db, key)).collect()
     }
 
@@ -276,7 +278,7 @@ impl Cuts {
             }
             let cursor = if (db, slot) == (cut.db, cut.slot) { cut.cursor } else { 0 };
             let db = cut.label(db);
-            cut.orphans.push(Orphan { db, slot, table: Arc::clone(table), cursor });
+            cut.orphans.push(FlushedTable { db, slot, table: Arc::clone(table), cursor });
         }
     }
 
@@ -294,7 +296,7 @@ impl Cuts {
 
 impl Store {
     /// Begins a cut: the state of this instant, to be read out by [`Store::scan_cut`].
-    pub fn begin_cut(&mut self, filter: CutFilter) -> CutId {
+    pub fn begin_cut(&mut self, filter: SnapshotFilter) -> SnapshotId {
         if self.cuts.oldest_age >= NUMBER_MASK / 4 {
             self.move_numbers_up();
         }
@@ -306,9 +308,9 @@ impl Store {
             }
         }
         let cuts = &mut self.cuts;
-        let id = CutId(cuts.begun);
+        let id = SnapshotId(cuts.begun);
         cuts.begun += 1;
-        cuts.running.push(Cut {
+        cuts.running.push(Snapshot {
             id,
             number: cuts.now,
             filter,
@@ -318,7 +320,7 @@ impl Store {
             cursor: 0,
             walked: false,
             labels,
-            side: Side::default(),
+            side: SideBuffer::default(),
             orphans: Vec::new(),
             spent: Vec::new(),
         });
@@ -345,14 +347,14 @@ impl Store {
     /// bucket or an empty slot each. A cut that is done, or was cancelled, is `Done`.
     pub fn scan_cut(
         &mut self,
-        id: CutId,
+        id: SnapshotId,
         mut budget: usize,
-        sink: &mut dyn FnMut(CutEntry<'_>),
-    ) -> CutProgress {
+        sink: &mut dyn FnMut(SnapshotEntry<'_>),
+    ) -> SnapshotProgress {
         let Some(place) = self.cuts.running.iter().position(|cut| cut.id == id) else {
-            return CutProgress::Done;
+            return SnapshotProgress::Done;
         };
-        let Some(cut) = self.cuts.running.get_mut(place) else { return CutProgress::Done };
+        let Some(cut) = self.cuts.running.get_mut(place) else { return SnapshotProgress::Done };
         cut.drain_side(&mut budget, sink);
         cut.scan_orphans(&mut budget, sink);
         cut.spent.drain(..).for_each(|table| self.graveyard.bury_table(table));
@@ -362,16 +364,20 @@ impl Store {
         let is_done = cut.walked && cut.side.is_empty() && cut.orphans.is_empty();
         if is_done {
             self.cuts.running.swap_remove(place);
-            return CutProgress::Done;
+            return SnapshotProgress::Done;
         }
-        CutProgress::Running
+        SnapshotProgress::Running
     }
 
     /// Gives the old values of all keys that have changed since they were handed over last; false
     /// when whole tables were flushed, which come by [`Store::scan_cut`] alone. A reader that takes
     /// them before it looks at the changes themselves may follow both at once: each key's old value
     /// comes before what was done to it.
-    pub fn take_changed(&mut self, id: CutId, sink: &mut dyn FnMut(CutEntry<'_>)) -> bool {
+    pub fn take_changed(
+        &mut self,
+        id: SnapshotId,
+        sink: &mut dyn FnMut(SnapshotEntry<'_>),
+    ) -> bool {
         let Some(cut) = self.cuts.running.iter_mut().find(|cut| cut.id == id) else { return true };
         let mut budget = usize::MAX;
         cut.drain_side(&mut budget, sink);
@@ -379,7 +385,7 @@ impl Store {
     }
 
     /// True when this cut has not given out the key yet, nor its old value.
-    pub fn is_unsaved_in(&self, id: CutId, db: usize, key: &[u8]) -> bool {
+    pub fn is_unsaved_in(&self, id: SnapshotId, db: usize, key: &[u8]) -> bool {
         let place = self.place(key);
         let Some(target) = self.dbs.get(db) else { return false };
         let entry = target.find(place.slot, place.hash, key);
@@ -387,7 +393,7 @@ impl Store {
     }
 
     /// Gives a cut up.
-    pub fn cancel_cut(&mut self, id: CutId) {
+    pub fn cancel_cut(&mut self, id: SnapshotId) {
         let running = &mut self.cuts.running;
         let Some(place) = running.iter().position(|cut| cut.id == id) else { return };
         // What it kept alive is freed in slices.

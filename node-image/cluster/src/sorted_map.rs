@@ -18,18 +18,18 @@ const FEW: usize = 24;
 
 /// The map; its methods are those of `BTreeMap`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Roll<K, V> {
+pub(crate) struct SortedMap<K, V> {
     keys: Vec<K>,
     values: Vec<V>,
 }
 
-impl<K, V> Default for Roll<K, V> {
+impl<K, V> Default for SortedMap<K, V> {
     fn default() -> Self {
         Self { keys: Vec::new(), values: Vec::new() }
     }
 }
 
-impl<K: Ord, V> Roll<K, V> {
+impl<K: Ord, V> SortedMap<K, V> {
     #[inline]
     fn place(&self, key: &K) -> Option<usize> {
         if self.keys.len() <= FEW {
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
     use crate::rng::Rng;
 
-    impl<K: Ord, V> std::ops::Index<&K> for Roll<K, V> {
+    impl<K: Ord, V> std::ops::Index<&K> for SortedMap<K, V> {
         type Output = V;
 
         fn index(&self, key: &K) -> &V {
@@ -143,7 +143,7 @@ mod tests {
     fn it_does_what_a_tree_does_with_few_keys_and_with_many() {
         let mut rng = Rng::new([3; 32]);
         for keys in [5, 200] {
-            let (mut roll, mut tree) = (Roll::default(), BTreeMap::new());
+            let (mut roll, mut tree) = (SortedMap::default(), BTreeMap::new());
             for value in 0..2000 {
                 let key = rng.below(keys);
                 match rng.below(20) {

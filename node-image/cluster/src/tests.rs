@@ -1,15 +1,15 @@
 //! What the protocol promises, shown on a few nodes in one thread; see `harness.rs`.
 
-mod copies;
 mod elections;
+mod failure_detector;
 mod failures;
-mod hostile;
+mod foreign_volumes;
+mod invalid_packets;
 mod joining;
 mod leases;
-mod silence;
+mod migration_failover;
+mod replica_data;
 mod slots;
-mod strangers;
-mod successors;
 
 use holdfast_wire::bus::{Body, Extensions, Heartbeat, Packet, encode};
 

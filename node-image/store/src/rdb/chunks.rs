@@ -37,18 +37,18 @@ impl Deref for Bytes<'_> {
 }
 
 /// A piece of a value.
-pub(super) enum Piece<'a> {
+pub(super) enum Chunk<'a> {
     /// A number, such as that of the elements that follow.
     Length(u64),
     /// A string.
     Text(Bytes<'a>),
     /// A score or a time.
-    Word([u8; 8]),
+    PackedElement([u8; 8]),
     /// The id of a stream's entry.
     Id([u8; 16]),
 }
 
-impl<'a> Piece<'a> {
+impl<'a> Chunk<'a> {
     pub(super) fn text(text: Text<'a>) -> Self {
         Self::Text(Bytes::Lent(text))
     }
@@ -59,30 +59,30 @@ impl<'a> Piece<'a> {
 }
 
 /// The pieces that are left of a value.
-pub(super) enum Pieces<'a> {
+pub(super) enum Chunks<'a> {
     /// Most values are one piece.
-    One(Option<Piece<'a>>),
-    Row(Box<dyn Iterator<Item = Piece<'a>> + 'a>),
+    One(Option<Chunk<'a>>),
+    Block(Box<dyn Iterator<Item = Chunk<'a>> + 'a>),
 }
 
-impl<'a> Iterator for Pieces<'a> {
-    type Item = Piece<'a>;
+impl<'a> Iterator for Chunks<'a> {
+    type Item = Chunk<'a>;
 
-    fn next(&mut self) -> Option<Piece<'a>> {
+    fn next(&mut self) -> Option<Chunk<'a>> {
         match self {
             Self::One(piece) => piece.take(),
-            Self::Row(pieces) => pieces.next(),
+            Self::Block(pieces) => pieces.next(),
         }
     }
 }
 
-impl<'a> Pieces<'a> {
+impl<'a> Chunks<'a> {
     fn one(text: Text<'a>) -> Self {
-        Self::One(Some(Piece::text(text)))
+        Self::One(Some(Chunk::text(text)))
     }
 
-    fn row(pieces: impl Iterator<Item = Piece<'a>> + 'a) -> Self {
-        Self::Row(Box::new(pieces))
+    fn row(pieces: impl Iterator<Item = Chunk<'a>> + 'a) -> Self {
+        Self::Block(Box::new(pieces))
     }
 
     /// All pieces of a value. A list's element from `plain_from_bytes` on is a node by itself.
@@ -91,7 +91,7 @@ impl<'a> Pieces<'a> {
             Value::String(string) => Self::one(string.text()),
             Value::List(list) => Self::row(of_list(list, plain_from_bytes)),
             Value::Hash(hash) => match hash.to_listpack() {
-                Some(block) => Self::One(Some(Piece::made(block))),
+                Some(block) => Self::One(Some(Chunk::made(block))),
                 None => Self::row(of_hash(hash)),
             },
             Value::Set(set) => match set.as_intset() {
@@ -99,7 +99,7 @@ impl<'a> Pieces<'a> {
                 None => Self::row(of_set(set)),
             },
             Value::SortedSet(set) => match set.to_listpack() {
-                Some(block) => Self::One(Some(Piece::made(block))),
+                Some(block) => Self::One(Some(Chunk::made(block))),
                 None => Self::row(of_sorted_set(set)),
             },
             Value::Stream(stream) => Self::row(stream::pieces(stream)),
@@ -124,10 +124,10 @@ pub(super) fn kind_of(value: &Value) -> u8 {
     }
 }
 
-fn of_list(list: &List, plain_from_bytes: usize) -> impl Iterator<Item = Piece<'_>> {
+fn of_list(list: &List, plain_from_bytes: usize) -> impl Iterator<Item = Chunk<'_>> {
     let count: usize = list.nodes().map(|node| count_nodes(node, plain_from_bytes)).sum();
     let nodes = list.nodes().flat_map(move |node| nodes_of(node, plain_from_bytes));
-    once(Piece::Length(count as u64)).chain(nodes)
+    once(Chunk::Length(count as u64)).chain(nodes)
 }
 
 /// How many nodes of the format a node of ours becomes: one, unless it has very large elements.
@@ -144,11 +144,11 @@ fn count_nodes<'a>(node: impl Iterator<Item = Cow<'a, [u8]>>, plain_from_bytes: 
 fn nodes_of<'a>(
     node: impl Iterator<Item = Cow<'a, [u8]>>,
     plain_from_bytes: usize,
-) -> Vec<Piece<'a>> {
-    fn close(open: &mut Builder, pieces: &mut Vec<Piece<'_>>) {
+) -> Vec<Chunk<'a>> {
+    fn close(open: &mut Builder, pieces: &mut Vec<Chunk<'_>>) {
         if open.count() > 0 {
             let block = std::mem::take(open).finish();
-            pieces.extend([Piece::Length(NODE_PACKED), Piece::made(block)]);
+            pieces.extend([Chunk::Length(NODE_PACKED), Chunk::made(block)]);
         }
     }
     let (mut pieces, mut open) = (Vec::new(), Builder::default());
@@ -158,29 +158,30 @@ fn nodes_of<'a>(
             continue;
         }
         close(&mut open, &mut pieces);
-        pieces.extend([Piece::Length(NODE_PLAIN), Piece::made(element.into_owned())]);
+        pieces.extend([Chunk::Length(NODE_PLAIN), Chunk::made(element.into_owned())]);
     }
     close(&mut open, &mut pieces);
     pieces
 }
 
-fn of_hash(hash: &Hash) -> impl Iterator<Item = Piece<'_>> {
+fn of_hash(hash: &Hash) -> impl Iterator<Item = Chunk<'_>> {
     let is_timed = hash.expiring() > 0;
     let fields = hash.iter_timed().flat_map(move |(name, value, expiry_ms)| {
-        let expiry = is_timed.then(|| Piece::Word(expiry_ms.unwrap_or(-1).to_le_bytes()));
-        [Piece::text(name), Piece::text(value)].into_iter().chain(expiry)
+        let expiry = is_timed.then(|| Chunk::PackedElement(expiry_ms.unwrap_or(-1).to_le_bytes()));
+        [Chunk::text(name), Chunk::text(value)].into_iter().chain(expiry)
     });
-    once(Piece::Length(hash.len() as u64)).chain(fields)
+    once(Chunk::Length(hash.len() as u64)).chain(fields)
 }
 
-fn of_set(set: &Set) -> impl Iterator<Item = Piece<'_>> {
-    once(Piece::Length(set.len() as u64)).chain(set.iter().map(Piece::text))
+fn of_set(set: &Set) -> impl Iterator<Item = Chunk<'_>> {
+    once(Chunk::Length(set.len() as u64)).chain(set.iter().map(Chunk::text))
 }
 
 /// From the highest score: whoever reads it adds each member in front.
-fn of_sorted_set(set: &SortedSet) -> impl Iterator<Item = Piece<'_>> {
+fn of_sorted_set(set: &SortedSet) -> impl Iterator<Item = Chunk<'_>> {
     let members = set.iter().rev();
-    let members =
-        members.flat_map(|(member, score)| [Piece::text(member), Piece::Word(score.to_le_bytes())]);
-    once(Piece::Length(set.len() as u64)).chain(members)
+    let members = members.flat_map(|(member, score)| {
+        [Chunk::text(member), Chunk::PackedElement(score.to_le_bytes())]
+    });
+    once(Chunk::Length(set.len() as u64)).chain(members)
 }

@@ -11,14 +11,14 @@ use holdfast_cluster::{Config, Down, RoleChange, Route};
 use holdfast_wire::id::{ClusterId, NodeId};
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
+use crate::cloned_volume;
 use crate::coverage::Coverage;
-use crate::dice::Dice;
 use crate::faults;
-use crate::moves;
+use crate::liveness;
+use crate::migration;
 use crate::network::HostId;
 use crate::replication::SAMPLES;
-use crate::stages;
-use crate::twins;
+use crate::rng::SimRng;
 use crate::world::{Due, START_MS, World};
 
 /// The faults of an ordinary life stop after so long, virtual milliseconds.
@@ -60,7 +60,7 @@ struct Shape {
 
 /// Draws the shape and the settings. One life of forty is a long one with slow clocks: hours in
 /// which entries expire, suspicions are forgotten and epochs rise.
-fn draw(dice: &mut Dice, mutant: Option<Mutant>) -> (Shape, Config) {
+fn draw(dice: &mut SimRng, mutant: Option<Mutant>) -> (Shape, Config) {
     let primaries = dice.between(3, 5) as usize;
     let replicas = dice.between(1, 4.min(9 - primaries as u64)) as usize;
     // A life may also be without any replica: then nothing can fail over, and nothing may break.
@@ -89,8 +89,8 @@ fn draw(dice: &mut Dice, mutant: Option<Mutant>) -> (Shape, Config) {
 ///
 /// # Errors
 /// The first invariant that broke.
-pub fn live(seed: u64, mutant: Option<Mutant>, verbose: bool) -> Result<Coverage, Failure> {
-    let mut dice = Dice::new(seed);
+pub fn simulate(seed: u64, mutant: Option<Mutant>, verbose: bool) -> Result<Coverage, Failure> {
+    let mut dice = SimRng::new(seed);
     let (shape, config) = draw(&mut dice, mutant);
     let clock_steps_ms = *dice.one_of(&[0, 0, 10_000, 3_600_000]).unwrap_or(&0);
     let mut world = World::new(seed, dice, shape.hosts, config);
@@ -117,12 +117,13 @@ fn whole_life(world: &mut World, shape: &Shape) -> Result<(), String> {
     }
     world.run_until(world.now + end_ms)?;
     become_whole(world, 2 * world.config.node_timeout_ms)?;
-    stages::calm(world)?;
-    for stage in [stages::usurped, stages::minority_lost, stages::recruited, moves::moved] {
+    liveness::calm(world)?;
+    for stage in [liveness::usurped, liveness::minority_lost, liveness::recruited, migration::moved]
+    {
         stage(world)?;
         become_whole(world, 5 * world.config.lease_ms)?;
     }
-    twins::copied(world)
+    cloned_volume::copied(world)
 }
 
 /// Everything that is still broken is mended; then C4 must hold within its bound, and go on to.

@@ -34,13 +34,13 @@ fn apart(value: &Value) -> Value {
     }
 }
 
-fn contents(store: &Store, filter: &CutFilter) -> Contents {
+fn contents(store: &Store, filter: &SnapshotFilter) -> Contents {
     let mut all = Contents::new();
     for db in 0..2 {
         for view in store.keys(db) {
             let wanted = match filter {
-                CutFilter::All => true,
-                CutFilter::Slots(slots) => slots.contains(key_slot(view.key)),
+                SnapshotFilter::All => true,
+                SnapshotFilter::Slots(slots) => slots.contains(key_slot(view.key)),
             };
             if wanted {
                 all.insert((db, view.key.to_vec()), (apart(&view.value()), view.expiry_ms));
@@ -50,7 +50,12 @@ fn contents(store: &Store, filter: &CutFilter) -> Contents {
     all
 }
 
-fn scan(store: &mut Store, cut: CutId, budget: usize, seen: &mut Contents) -> CutProgress {
+fn scan(
+    store: &mut Store,
+    cut: SnapshotId,
+    budget: usize,
+    seen: &mut Contents,
+) -> SnapshotProgress {
     store.scan_cut(cut, budget, &mut |entry| {
         let value = (apart(entry.value), entry.expiry_ms);
         let before = seen.insert((entry.db, entry.key.to_vec()), value);
@@ -68,9 +73,9 @@ fn fill(store: &mut Store, keys: u32) {
 fn a_slice_shows_no_more_than_its_budget_asks_for() {
     let mut store = store(false);
     fill(&mut store, 10_000);
-    let cut = store.begin_cut(CutFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     let mut seen = Contents::new();
-    assert_eq!(scan(&mut store, cut, 100, &mut seen), CutProgress::Running);
+    assert_eq!(scan(&mut store, cut, 100, &mut seen), SnapshotProgress::Running);
     assert!((1..200).contains(&seen.len()), "{}", seen.len());
 }
 
@@ -78,12 +83,12 @@ fn a_slice_shows_no_more_than_its_budget_asks_for() {
 fn a_flush_hands_its_tables_over_without_copying_them() {
     let mut store = store(false);
     fill(&mut store, 1_000);
-    let cut = store.begin_cut(CutFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     let mut seen = Contents::new();
     scan(&mut store, cut, 100, &mut seen);
     store.flush_all();
     assert_eq!(store.side_buffer_bytes(), 0);
-    while scan(&mut store, cut, 100, &mut seen) == CutProgress::Running {}
+    while scan(&mut store, cut, 100, &mut seen) == SnapshotProgress::Running {}
     assert_eq!(seen.len(), 1_000);
     assert_eq!(store.running_cuts(), 0);
 }
@@ -92,7 +97,7 @@ fn a_flush_hands_its_tables_over_without_copying_them() {
 fn the_side_buffer_is_counted_and_drained() {
     let mut store = store(false);
     fill(&mut store, 100);
-    let cut = store.begin_cut(CutFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     (0..100_u32).for_each(|n| _ = store.remove(0, &n.to_be_bytes(), 0));
     assert!(store.side_buffer_bytes() > 100 * 4);
     let mut seen = Contents::new();
@@ -104,12 +109,12 @@ fn the_side_buffer_is_counted_and_drained() {
 fn a_cancelled_cut_costs_nothing_further() {
     let mut store = store(false);
     fill(&mut store, 100);
-    let cut = store.begin_cut(CutFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     store.cancel_cut(cut);
     store.flush_all();
     assert_eq!((store.running_cuts(), store.side_buffer_bytes()), (0, 0));
     let mut seen = Contents::new();
-    assert_eq!(scan(&mut store, cut, 10, &mut seen), CutProgress::Done);
+    assert_eq!(scan(&mut store, cut, 10, &mut seen), SnapshotProgress::Done);
     assert!(seen.is_empty());
 }
 
@@ -117,14 +122,14 @@ fn a_cancelled_cut_costs_nothing_further() {
 fn an_adopted_store_is_not_part_of_an_older_cut() {
     let mut store = store(false);
     fill(&mut store, 10);
-    let before = contents(&store, &CutFilter::All);
-    let cut = store.begin_cut(CutFilter::All);
+    let before = contents(&store, &SnapshotFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     let mut other = self::store(false);
     fill(&mut other, 500);
     store.adopt(other);
     store.remove(0, &3_u32.to_be_bytes(), 0);
     let mut seen = Contents::new();
-    while scan(&mut store, cut, 7, &mut seen) == CutProgress::Running {}
+    while scan(&mut store, cut, 7, &mut seen) == SnapshotProgress::Running {}
     assert_eq!(seen, before);
 }
 
@@ -132,12 +137,12 @@ fn an_adopted_store_is_not_part_of_an_older_cut() {
 fn a_key_that_was_written_half_a_million_cuts_ago_is_not_missed() {
     let mut store = store(false);
     fill(&mut store, 10);
-    let all = contents(&store, &CutFilter::All);
+    let all = contents(&store, &SnapshotFilter::All);
     for n in 0_u32..1_100_000 {
-        let cut = store.begin_cut(CutFilter::All);
+        let cut = store.begin_cut(SnapshotFilter::All);
         if n % 50_000 == 0 {
             let mut seen = Contents::new();
-            while scan(&mut store, cut, 100, &mut seen) == CutProgress::Running {}
+            while scan(&mut store, cut, 100, &mut seen) == SnapshotProgress::Running {}
             assert_eq!(seen, all);
         }
         store.cancel_cut(cut);
@@ -148,13 +153,13 @@ fn a_key_that_was_written_half_a_million_cuts_ago_is_not_missed() {
 fn exchanged_databases_are_shown_under_the_numbers_that_they_had() {
     let mut store = store(false);
     fill(&mut store, 500);
-    let before = contents(&store, &CutFilter::All);
-    let cut = store.begin_cut(CutFilter::All);
+    let before = contents(&store, &SnapshotFilter::All);
+    let cut = store.begin_cut(SnapshotFilter::All);
     let mut seen = Contents::new();
     scan(&mut store, cut, 50, &mut seen);
     assert!(store.swap_dbs(0, 1));
     store.flush_db(1);
-    while scan(&mut store, cut, 50, &mut seen) == CutProgress::Running {}
+    while scan(&mut store, cut, 50, &mut seen) == SnapshotProgress::Running {}
     assert_eq!(seen, before);
 }
 
@@ -322,10 +327,10 @@ fn grow(
     store.insert(db, &name(key), value, None, 0);
 }
 
-fn filter(half: bool) -> CutFilter {
+fn filter(half: bool) -> SnapshotFilter {
     let mut slots = SlotSet::new();
     Slot::all().filter(|slot| slot.0 % 2 == 0).for_each(|slot| _ = slots.insert(slot));
-    if half { CutFilter::Slots(slots) } else { CutFilter::All }
+    if half { SnapshotFilter::Slots(slots) } else { SnapshotFilter::All }
 }
 
 proptest! {
@@ -365,7 +370,7 @@ proptest! {
             }
         }
         for (cut, expected, mut seen) in cuts {
-            while scan(&mut store, cut, 10_000, &mut seen) == CutProgress::Running {}
+            while scan(&mut store, cut, 10_000, &mut seen) == SnapshotProgress::Running {}
             prop_assert_eq!(seen, expected);
         }
         prop_assert_eq!((store.running_cuts(), store.side_buffer_bytes()), (0, 0));

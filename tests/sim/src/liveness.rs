@@ -5,8 +5,8 @@
 use holdfast_cluster::{ClusterCommand, FailoverKind, RoleChange};
 
 use crate::coverage::Gap;
-use crate::life::whole;
 use crate::network::HostId;
+use crate::scenario::whole;
 use crate::world::World;
 
 /// The silence that the classic rule waits for, where ours is off, and ours.

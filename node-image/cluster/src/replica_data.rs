@@ -11,7 +11,7 @@
 //!              written        N's stream goes on                     until B's has come
 //! ```
 //!
-//! Who holds the data notes in which reign it was last what a primary has ([`Held`], kept by the
+//! Who holds the data notes in which reign it was last what a primary has ([`SyncRecord`], kept by the
 //! shell and by the simulator). The node knows from which reign on it has been in its shard, and
 //! judges by that: a note that comes late, from before a move, is no copy.
 //!
@@ -38,13 +38,13 @@ pub struct DataCopy {
 
 /// What the holder of the data notes about it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Held {
+pub struct SyncRecord {
     reign: u64,
     follows: bool,
     copy: Option<DataCopy>,
 }
 
-impl Held {
+impl SyncRecord {
     /// Keys were found on the disk. They are from before the first reign of this life.
     pub fn loaded(&mut self) {
         self.copy.get_or_insert(DataCopy { reign: 0, heard: None });
@@ -85,7 +85,7 @@ impl Held {
 
 /// What a node remembers of its reigns.
 #[derive(Debug, Clone)]
-pub(crate) struct Reigns {
+pub(crate) struct Terms {
     /// Number of the present one.
     pub(crate) present: u64,
     /// The first one in the present shard.
@@ -100,13 +100,13 @@ pub(crate) struct Reigns {
     pub(crate) has_foreign_data: bool,
 }
 
-impl Default for Reigns {
+impl Default for Terms {
     fn default() -> Self {
         Self { present: 0, first_here: 0, shared_max: u64::MAX, led: None, has_foreign_data: false }
     }
 }
 
-impl Reigns {
+impl Terms {
     /// At the start of a life.
     pub(crate) fn of(has_foreign_data: bool) -> Self {
         let present = u64::from(has_foreign_data);
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_copy_is_of_the_reign_in_which_it_was_last_up_to_date() {
-        let mut held = Held::default();
+        let mut held = SyncRecord::default();
         held.take_role(&replica(0), false);
         assert_eq!(held.copy(), None);
         held.loaded();
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn a_primary_that_is_replaced_has_a_copy_unless_it_is_empty() {
         for has_keys in [true, false] {
-            let mut held = Held::default();
+            let mut held = SyncRecord::default();
             held.take_role(&replica(0), false);
             held.streamed(Millis(7));
             held.take_role(&RoleChange::Primary { reign: 1 }, true);
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn keys_that_were_deleted_with_the_shard_are_no_copy() {
-        let mut held = Held::default();
+        let mut held = SyncRecord::default();
         held.take_role(&replica(0), false);
         held.streamed(Millis(7));
         held.flushed();

@@ -5,9 +5,9 @@ use rand_pcg::Pcg64Mcg;
 
 /// A generator whose every draw follows from the seed.
 #[derive(Debug, Clone)]
-pub struct Dice(Pcg64Mcg);
+pub struct SimRng(Pcg64Mcg);
 
-impl Dice {
+impl SimRng {
     /// The dice of a seed.
     pub fn new(seed: u64) -> Self {
         Self(Pcg64Mcg::seed_from_u64(seed))

@@ -12,9 +12,9 @@ use crate::entry::allocated;
 
 /// See the head of this file. Without bytes it takes nothing.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tight(Box<[u8]>);
+pub(crate) struct ExactBuf(Box<[u8]>);
 
-impl Deref for Tight {
+impl Deref for ExactBuf {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -22,7 +22,7 @@ impl Deref for Tight {
     }
 }
 
-impl From<Vec<u8>> for Tight {
+impl From<Vec<u8>> for ExactBuf {
     fn from(bytes: Vec<u8>) -> Self {
         // An allocator leaves a block where it is when it is asked for a little less.
         let is_tight = allocated(bytes.capacity()) == allocated(bytes.len());
@@ -30,7 +30,7 @@ impl From<Vec<u8>> for Tight {
     }
 }
 
-impl Tight {
+impl ExactBuf {
     /// What it takes of the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
         allocated(self.0.len())
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn bytes_come_and_go_in_the_middle_and_the_block_fits_each_time() {
-        let mut tight = Tight::default();
+        let mut tight = ExactBuf::default();
         assert_eq!(tight.heap_bytes(), 0);
         tight.splice(0, 0, 4).copy_from_slice(b"abef");
         tight.splice(2, 0, 2).copy_from_slice(b"cd");

@@ -14,7 +14,7 @@ const LEAVE: u64 = 9;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct World {
     /// None: dead.
-    source: Option<Departure>,
+    source: Option<SourceState>,
     /// On the source's disk: the target may claim.
     may_leave: bool,
     /// The source has taken an epoch above the target's.
@@ -23,7 +23,7 @@ struct World {
     heard: bool,
     target_lives: bool,
     /// What comes in at the target, unless it was dropped.
-    arrival: Option<Arrival>,
+    arrival: Option<TargetState>,
     /// On the target's disk: the slots are its own.
     claimed: bool,
     /// The target knows that the source has kept them.
@@ -41,7 +41,7 @@ struct World {
 impl World {
     fn source_serves(&self) -> bool {
         let owns = !self.heard || self.kept;
-        self.source.is_some_and(|stage| !stage.is_closed() && stage != Departure::Moved) && owns
+        self.source.is_some_and(|stage| !stage.is_closed() && stage != SourceState::Moved) && owns
     }
 
     fn target_serves(&self) -> bool {
@@ -50,11 +50,11 @@ impl World {
 
     /// Both live, and the source has nothing more to do.
     fn is_settled(&self) -> bool {
-        let done = matches!(self.source, Some(Departure::Moved | Departure::Stayed));
+        let done = matches!(self.source, Some(SourceState::Moved | SourceState::Stayed));
         done && self.target_lives
     }
 
-    fn tell(&self, news: News) -> Self {
+    fn tell(&self, news: SourceEvent) -> Self {
         let mut next = self.clone();
         let Some(mut stage) = next.source else { return next };
         match stage.on(news) {
@@ -65,7 +65,7 @@ impl World {
             Step::Keep => {
                 next.kept = true;
                 next.may_leave = false;
-                stage.on(News::Kept);
+                stage.on(SourceEvent::Kept);
             }
             Step::Open | Step::Revoke => next.may_leave = false,
         }
@@ -78,29 +78,32 @@ impl World {
         let mut all = Vec::new();
         if let Some(stage) = self.source {
             match stage {
-                Departure::Flowing => all.push(self.tell(News::NearlyDone)),
-                Departure::Asking => {
-                    all.extend([self.tell(News::MayLeave(LEAVE)), self.tell(News::MayNot)]);
+                SourceState::Flowing => all.push(self.tell(SourceEvent::NearlyDone)),
+                SourceState::Asking => {
+                    all.extend([
+                        self.tell(SourceEvent::MayLeave(LEAVE)),
+                        self.tell(SourceEvent::MayNot),
+                    ]);
                 }
-                Departure::Closing(_) => {
-                    all.extend([self.tell(News::AllSent), self.tell(News::TooSlow)]);
+                SourceState::Closing(_) => {
+                    all.extend([self.tell(SourceEvent::AllSent), self.tell(SourceEvent::TooSlow)]);
                 }
-                Departure::Bound => {
+                SourceState::Bound => {
                     if !self.order && !self.question && self.answer.is_none() {
-                        all.push(self.tell(News::Silence));
+                        all.push(self.tell(SourceEvent::Silence));
                     }
                     // Time passes before a node is taken for gone: a claim that was told is heard.
                     if !self.target_lives && !self.heard {
-                        all.push(self.tell(News::Gone));
+                        all.push(self.tell(SourceEvent::Gone));
                     }
                 }
-                Departure::Moved | Departure::Stayed => {}
+                SourceState::Moved | SourceState::Stayed => {}
             }
             if self.claimed && self.target_lives && !self.kept && !self.heard {
-                all.push(Self { heard: true, ..self.tell(News::Claimed) });
+                all.push(Self { heard: true, ..self.tell(SourceEvent::Claimed) });
             }
             if let Some(void) = self.answer {
-                let news = if void { News::Void } else { News::Silence };
+                let news = if void { SourceEvent::Void } else { SourceEvent::Silence };
                 all.push(Self { answer: None, ..self.clone() }.tell(news));
             }
         }
@@ -121,7 +124,7 @@ impl World {
             }
             all.push(next);
         }
-        if arrival == Some(Arrival::Claiming) && !self.claimed {
+        if arrival == Some(TargetState::Claiming) && !self.claimed {
             all.push(Self { claimed: true, arrival: None, ..self.clone() });
         }
         if self.cut && arrival.is_some_and(|arrival| arrival.abandoned() == Verdict::Drop) {
@@ -129,7 +132,7 @@ impl World {
         }
         if self.question {
             let mut next = Self { question: false, ..self.clone() };
-            match arrival.map(Arrival::abandoned) {
+            match arrival.map(TargetState::abandoned) {
                 Some(Verdict::Wait) => next.answer = Some(false),
                 _ => {
                     next.arrival = None;
@@ -149,15 +152,15 @@ impl World {
         let world = Self { faults: self.faults - 1, ..self.clone() };
         let silent = Self { cut: true, question: false, answer: None, ..world.clone() };
         match self.source {
-            Some(Departure::Bound) => all.push(silent.clone()),
-            Some(_) => all.push(silent.tell(News::GiveUp)),
+            Some(SourceState::Bound) => all.push(silent.clone()),
+            Some(_) => all.push(silent.tell(SourceEvent::GiveUp)),
             None => {}
         }
         match self.source {
             Some(_) => all.push(Self { source: None, ..silent.clone() }),
             None => {
                 // What the disk says binds the new life as well.
-                let stage = if self.may_leave { Departure::Bound } else { Departure::Stayed };
+                let stage = if self.may_leave { SourceState::Bound } else { SourceState::Stayed };
                 all.push(Self { source: Some(stage), heard: false, ..world.clone() });
             }
         }
@@ -174,12 +177,12 @@ impl World {
 #[test]
 fn at_most_one_side_serves_whatever_dies_and_one_does_in_the_end() {
     let start = World {
-        source: Some(Departure::Flowing),
+        source: Some(SourceState::Flowing),
         may_leave: false,
         kept: false,
         heard: false,
         target_lives: true,
-        arrival: Some(Arrival::Flowing),
+        arrival: Some(TargetState::Flowing),
         claimed: false,
         beaten: false,
         order: false,

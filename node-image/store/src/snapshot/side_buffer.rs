@@ -57,14 +57,14 @@ struct Sharing {
 
 /// See the head of this file.
 #[derive(Debug, Default)]
-pub(super) struct Side {
+pub(super) struct SideBuffer {
     whole: VecDeque<(usize, Entry)>,
     /// By the ids of their databases and by their keys.
     sharing: BTreeMap<usize, BTreeMap<Box<[u8]>, Sharing>>,
     bytes: usize,
 }
 
-impl Side {
+impl SideBuffer {
     /// Whether it keeps nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.whole.is_empty() && self.sharing.is_empty()
@@ -98,9 +98,9 @@ impl Side {
     }
 
     /// The clone of a value that is about to change again, or to go.
-    pub(super) fn apart(&mut self, db: usize, key: &[u8]) -> Option<Apart<'_>> {
+    pub(super) fn apart(&mut self, db: usize, key: &[u8]) -> Option<RetainedClone<'_>> {
         let kept = self.sharing.get_mut(&db)?.get_mut(key)?;
-        Some(Apart { kept, all_bytes: &mut self.bytes })
+        Some(RetainedClone { kept, all_bytes: &mut self.bytes })
     }
 
     /// Takes out one entry, with the number of its database.
@@ -125,12 +125,12 @@ impl Side {
 
 /// A kept clone of a value that changes.
 #[derive(Debug)]
-pub(crate) struct Apart<'a> {
+pub(crate) struct RetainedClone<'a> {
     kept: &'a mut Sharing,
     all_bytes: &'a mut usize,
 }
 
-impl Apart<'_> {
+impl RetainedClone<'_> {
     /// So many bytes more are the clone's alone, at most all that it has.
     pub(crate) fn add(&mut self, bytes: usize) {
         let more = bytes.min(self.kept.entry.bytes().saturating_sub(self.kept.bytes));
@@ -141,7 +141,9 @@ impl Apart<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{CutFilter, CutProgress, HashSeed, Store, StoreConfig, hash::Hash, value::Value};
+    use crate::{
+        HashSeed, SnapshotFilter, SnapshotProgress, Store, StoreConfig, hash::Hash, value::Value,
+    };
 
     const FIELDS: u32 = 100_000;
 
@@ -172,7 +174,7 @@ mod tests {
     #[test]
     fn a_large_value_that_changes_costs_what_is_kept_apart_of_it() {
         let (mut store, bytes) = store();
-        let cut = store.begin_cut(CutFilter::All);
+        let cut = store.begin_cut(SnapshotFilter::All);
         store.set_expiry(0, b"large", Some(i64::MAX), 0);
         set(&mut store, 0..1);
         let one = store.side_buffer_bytes();
@@ -184,7 +186,7 @@ mod tests {
             let Value::Hash(hash) = entry.value else { panic!() };
             assert!(hash.iter().all(|(_, value)| *value == [b'x'; 40]));
             seen += 1;
-        }) == CutProgress::Running
+        }) == SnapshotProgress::Running
         {}
         assert_eq!((seen, store.side_buffer_bytes()), (1, 0));
     }
@@ -193,7 +195,7 @@ mod tests {
     fn a_value_that_goes_after_it_has_changed_costs_all_of_it() {
         for whole in [true, false] {
             let (mut store, bytes) = store();
-            store.begin_cut(CutFilter::All);
+            store.begin_cut(SnapshotFilter::All);
             set(&mut store, 0..1);
             if whole {
                 store.remove(0, b"large", 0);

@@ -4,7 +4,7 @@
 //!
 //! The length stands on both sides, mirrored, so that the run can be walked either way. It takes a
 //! byte below 128 and two below 16,384, so an element costs little more than its bytes. Most pushes
-//! move nothing: a block that must grow gets room for a few more elements, and [`Row::trim`] gives
+//! move nothing: a block that must grow gets room for a few more elements, and [`Block::trim`] gives
 //! it back once nothing is pushed there any more.
 //!
 //! Not known here: how many elements may share a run.
@@ -21,7 +21,7 @@ const SHRINK_FROM_BYTES: usize = 64;
 
 /// See the head of this file.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(super) struct Block {
     /// Room in front, then the elements. What follows is the vector's spare capacity.
     bytes: Vec<u8>,
     start: u32,
@@ -73,15 +73,15 @@ fn write(entry: &mut [u8], element: &[u8]) {
     back.iter_mut().rev().zip(&bytes).for_each(|(to, from)| *to = *from);
 }
 
-impl Clone for Row {
+impl Clone for Block {
     /// The copy has no room to spare.
     fn clone(&self) -> Self {
         Self::of(self.as_bytes().to_vec(), self.len())
     }
 }
 
-impl Row {
-    /// The run that [`Row::as_bytes`] gave.
+impl Block {
+    /// The run that [`Block::as_bytes`] gave.
     pub(super) fn of(bytes: Vec<u8>, count: usize) -> Self {
         Self { bytes, start: 0, count: count as u32 }
     }
@@ -110,7 +110,7 @@ impl Row {
         Iter { bytes: self.as_bytes(), left: self.len() }
     }
 
-    /// Where the only element lies in [`Row::as_bytes`].
+    /// Where the only element lies in [`Block::as_bytes`].
     pub(super) fn only_element(&self) -> Option<Range<usize>> {
         let (length, head) = Length::read(self.as_bytes().iter().copied())?;
         (self.count == 1).then_some(head..head + length)
@@ -342,7 +342,7 @@ mod tests {
     #[test]
     fn an_element_of_any_length_is_found_from_either_side() {
         for length in [0, 1, 127, 128, 16_383, 16_384, 70_000] {
-            let mut row = Row::default();
+            let mut row = Block::default();
             let element = vec![b'x'; length];
             row.insert(0, b"before");
             row.insert(1, &element);
@@ -355,7 +355,7 @@ mod tests {
 
     #[test]
     fn short_elements_cost_two_bytes_and_what_the_allocator_adds() {
-        let mut row = Row::default();
+        let mut row = Block::default();
         (0..400).for_each(|n: usize| {
             row.insert(if n.is_multiple_of(3) { 0 } else { n }, b"0123456789");
         });
@@ -375,7 +375,7 @@ mod tests {
             ),
         ) {
             let mut model: Vec<Vec<u8>> = Vec::new();
-            let mut row = Row::default();
+            let mut row = Block::default();
             for (kind, at, element) in changes {
                 let at = usize::from(at) % (model.len() + 1);
                 match kind {

@@ -58,14 +58,14 @@ pub(crate) fn word_bytes(bytes: &[u8]) -> Option<usize> {
 
 /// A word as it is kept.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Word<'a> {
+pub(crate) enum PackedElement<'a> {
     /// As a listpack has it.
     Element(Element<'a>),
     /// A text with a number of so many digits behind it.
     Numbered(&'a [u8], usize, u32),
 }
 
-impl<'a> Word<'a> {
+impl<'a> PackedElement<'a> {
     /// Its text.
     pub(crate) fn text(self) -> Text<'a> {
         match self {
@@ -79,7 +79,7 @@ impl<'a> Word<'a> {
 }
 
 /// The word at the start of `bytes`, and all that it takes.
-pub(crate) fn read(bytes: &[u8]) -> Option<(Word<'_>, usize)> {
+pub(crate) fn read(bytes: &[u8]) -> Option<(PackedElement<'_>, usize)> {
     let first = *bytes.first()?;
     match first {
         0xf5..=0xf8 => {
@@ -89,15 +89,16 @@ pub(crate) fn read(bytes: &[u8]) -> Option<(Word<'_>, usize)> {
             let number = number.iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
             let end = behind_number + usize::from(lengths >> 3);
             let text = bytes.get(behind_number..end)?;
-            Some((Word::Numbered(text, usize::from(lengths & 7) + 1, number), end))
+            Some((PackedElement::Numbered(text, usize::from(lengths & 7) + 1, number), end))
         }
-        _ => listpack::decode(bytes).map(|(element, length)| (Word::Element(element), length)),
+        _ => listpack::decode(bytes)
+            .map(|(element, length)| (PackedElement::Element(element), length)),
     }
 }
 
 /// A word to be written: what tells its kind, its length or its number, and its text.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Written<'a> {
+pub(crate) struct EncodedElement<'a> {
     head: [u8; 9],
     head_bytes: usize,
     text: &'a [u8],
@@ -105,7 +106,7 @@ pub(crate) struct Written<'a> {
     telling: (usize, u8),
 }
 
-impl<'a> Written<'a> {
+impl<'a> EncodedElement<'a> {
     /// A text in its smallest form.
     pub(crate) fn of(text: &'a [u8]) -> Self {
         let element = Element::of(text);
@@ -185,7 +186,7 @@ mod tests {
     use super::*;
 
     fn bytes_of(text: &[u8]) -> Vec<u8> {
-        let word = Written::of(text);
+        let word = EncodedElement::of(text);
         let mut bytes = vec![0; word.len()];
         assert!(word.write(&mut bytes).is_empty());
         bytes
@@ -225,7 +226,7 @@ mod tests {
                 let (word, length) = read(&bytes).unwrap();
                 prop_assert_eq!((&*word.text(), length), (text.as_bytes(), bytes.len()));
                 for other in &texts {
-                    let is_at = Written::of(other.as_bytes()).is_at(&bytes);
+                    let is_at = EncodedElement::of(other.as_bytes()).is_at(&bytes);
                     prop_assert_eq!(is_at, text == other);
                 }
             }

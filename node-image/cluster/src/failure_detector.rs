@@ -73,13 +73,13 @@ const LOOK_AGAIN_MS: u64 = 2000;
 
 /// This node's own time, and when it asks next.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Awake {
+pub(crate) struct ProbeClock {
     /// Milliseconds that it was awake.
     ms: u64,
     pub(crate) next_beat: Millis,
 }
 
-impl Awake {
+impl ProbeClock {
     /// A turn begins, so long after the last one.
     fn turn(&mut self, gap_ms: u64) {
         self.ms += gap_ms.min(NAP_MS);
@@ -88,14 +88,14 @@ impl Awake {
 
 /// How many members have come of late.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Growth {
+pub(crate) struct MembershipGrowth {
     since: Millis,
     members: usize,
 }
 
 /// What is known of a peer's answers.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Pulse {
+pub(crate) struct PeerTiming {
     /// When it answered last, by our waking time; none while it never answered a light question.
     answered: Option<u64>,
     /// The longest gap between two answers of late, microseconds.
@@ -109,7 +109,7 @@ pub(crate) struct Pulse {
     answers: u16,
 }
 
-impl Pulse {
+impl PeerTiming {
     /// A question goes out, or an answer comes without one: the time in which this peer owed none
     /// counts for no more than the usual pace.
     fn excuse(&mut self, awake_ms: u64, pace_ms: u64) {
@@ -201,7 +201,7 @@ impl Node {
     /// Somebody is a member from now on.
     pub(crate) fn note_growth(&mut self) {
         if self.now.since(self.growth.since) > SETTLES_WITHIN_MS {
-            self.growth = Growth { since: self.now, members: 0 };
+            self.growth = MembershipGrowth { since: self.now, members: 0 };
         }
         self.growth.members += 1;
     }
@@ -243,7 +243,7 @@ impl Node {
     fn is_being_asked(&self, id: NodeId) -> bool {
         let Some(peer) = self.peers.get(&id) else { return false };
         let link = peer.link.and_then(|link| self.links.get(&link));
-        let Pulse { asked_at, owes, .. } = peer.pulse;
+        let PeerTiming { asked_at, owes, .. } = peer.pulse;
         let stands = link.is_some_and(|link| link.connected && link.created <= asked_at);
         owes && stands && self.now.since(asked_at) < self.lease_ms() / 2
     }
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn patience_grows_with_what_is_usual_and_is_bounded() {
-        let mut pulse = Pulse::default();
+        let mut pulse = PeerTiming::default();
         assert_eq!(pulse.silence_ms(5000), 0, "who never answered is not silent");
         (0..100).for_each(|beat| pulse.answer(beat * 100, true));
         assert_eq!(pulse.patience_ms(600, 15_000), 600);
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn false_alarms_double_patience_up_to_the_node_timeout_and_are_forgotten() {
-        let mut pulse = Pulse::default();
+        let mut pulse = PeerTiming::default();
         let mut seen = Vec::new();
         for _ in 0..6 {
             seen.push(pulse.patience_ms(600, 15_000));
@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_long_sleep_of_our_own_counts_for_a_nap() {
-        let mut awake = Awake::default();
+        let mut awake = ProbeClock::default();
         awake.turn(40);
         awake.turn(60_000);
         assert_eq!(awake.ms, 40 + NAP_MS);

@@ -96,7 +96,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CutFilter, CutProgress, HashSeed, StoreConfig, string::Text};
+    use crate::{HashSeed, SnapshotFilter, SnapshotProgress, StoreConfig, string::Text};
 
     fn store() -> Store {
         let seed = HashSeed([7; 16]);
@@ -126,7 +126,7 @@ mod tests {
     fn a_string_that_a_snapshot_needs_is_copied_in_slices_before_it_changes() {
         let mut store = store();
         assert!(!store.must_copy(0, b"k"));
-        let cut = store.begin_cut(CutFilter::All);
+        let cut = store.begin_cut(SnapshotFilter::All);
         let mut slices = 0;
         while store.must_copy(0, b"k") {
             store.copy_on(LARGE_BYTES / 4, 0);
@@ -136,11 +136,11 @@ mod tests {
         let [before, after] = change(&mut store);
         assert_eq!(before, after, "it was copied once more");
         assert!(store.side_buffer_bytes() > LARGE_BYTES);
-        let mut show = |entry: crate::CutEntry<'_>| {
+        let mut show = |entry: crate::SnapshotEntry<'_>| {
             let Value::String(string) = entry.value else { panic!() };
             assert!(string.text().iter().all(|byte| *byte == b'x'));
         };
-        while store.scan_cut(cut, 100, &mut show) == CutProgress::Running {}
+        while store.scan_cut(cut, 100, &mut show) == SnapshotProgress::Running {}
     }
 
     #[test]

@@ -1,0 +1,12 @@
+//! Paths that were public in 0.1.0 and have since been renamed. New code must not use them.
+
+#![allow(missing_docs, reason = "aliases only")]
+
+pub use cut::{CutEntry, CutFilter, CutId, CutProgress};
+
+pub mod cut {
+    pub use crate::snapshot::{
+        SnapshotEntry as CutEntry, SnapshotFilter as CutFilter, SnapshotId as CutId,
+        SnapshotProgress as CutProgress,
+    };
+}
