@@ -1,12 +1,12 @@
-//! Claims on slots: whose word counts, who must be told, and what a loss means for us.
+//! Slot claims: which claim wins, who is notified, and what losing slots means for this node.
 //!
-//! Every heartbeat claims slots with a configuration epoch. The higher epoch wins a slot; a slot
-//! without owner goes to whoever claims it; a slot that we import is left alone until SETSLOT
-//! ends the migration. Whoever claims with an old epoch is sent an UPDATE, and so is everybody by
-//! the one who lost slots and is about to delete their keys. Two primaries with one epoch draw
-//! apart by their ids.
+//! Every heartbeat claims slots with a config epoch. The higher epoch wins a slot. An unowned slot
+//! goes to whoever claims it. A slot that this node is importing is left alone until SETSLOT ends
+//! the migration.
 //!
-//! Not known here: how an epoch is won; see `election.rs`.
+//! A node that claims with a stale epoch is sent an UPDATE. A node that lost slots sends an UPDATE
+//! to every member before it deletes their keys. Two primaries with the same epoch resolve the
+//! collision by node id. For how an epoch is won, see `election.rs`.
 
 use holdfast_wire::bus::{Body, Header, Packet};
 use holdfast_wire::id::NodeId;

@@ -1,8 +1,7 @@
-//! The CLUSTER commands that the cluster decides, and their replies.
+//! The CLUSTER commands that the protocol handles, and their replies.
 //!
-//! What only the keyspace can answer (KEYSLOT, COUNTKEYSINSLOT, GETKEYSINSLOT) and the jobs of
-//! MIGRATESLOTS are the shell's. Not known here: RESP; the shell renders a [`Reply`] for the
-//! client's version.
+//! The server handles those that need the keyspace (KEYSLOT, COUNTKEYSINSLOT, GETKEYSINSLOT) and
+//! runs MIGRATESLOTS jobs. It also renders a [`Reply`] in the client's RESP version.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

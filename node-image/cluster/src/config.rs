@@ -1,6 +1,4 @@
-//! What a node is told by its configuration.
-//!
-//! The fields bear the names of the directives. Not known here: the file they come from.
+//! The protocol's configuration. Fields are named after their directives.
 
 use std::net::IpAddr;
 

@@ -1,6 +1,4 @@
-//! What a node counts, for CLUSTER INFO and for metrics.
-//!
-//! Plain numbers, only ever rising. Not known here: who reads them.
+//! Monotonic counters for CLUSTER INFO and metrics.
 
 use holdfast_wire::bus::Body;
 

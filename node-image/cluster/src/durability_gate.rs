@@ -1,14 +1,16 @@
-//! The gate: nothing is told before it is on disk.
+//! Holds back announcements until they are on disk.
 //!
-//! A new configuration epoch or a claim on slots may not be told to anybody before it is durable,
-//! yet heartbeats never wait. So a claim changes the node's own view at once, but until its ticket
-//! is durable every packet still says what was true before ([`Announced`]), and routing and role are
-//! held back. A crash in between forgets a claim that nobody heard of.
+//! A new config epoch or slot claim must not be announced before it is durable, but heartbeats
+//! never wait. So a claim changes the node's own view at once, while packets carry the previous
+//! state ([`Announced`]) until the claim's ticket is durable. Routing and role changes are held
+//! back too. A crash in between loses only a claim that no other node has seen.
 //!
-//!   close_gate ─ the state changes ─ persist(ticket) ─ ... ─ persisted(ticket) ─ everybody hears
+//! ```text
+//!   close_gate ─ state changes ─ persist(ticket) ─ ... ─ persisted(ticket) ─ broadcast
+//! ```
 //!
-//! Tickets go on where the last life stopped: the text of a ticket says its number, so that of two
-//! texts a start knows the newer. Not known here: how a text becomes durable.
+//! Ticket numbers continue across restarts. Each saved text contains its number, so that a starting
+//! node can tell which of two texts is newer.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;

@@ -1,19 +1,23 @@
-//! Elections from the candidate's side: when a replica stands, how often it asks, how it wins.
+//! The candidate's side of an election: when a replica runs, how it retries, how it wins.
 //!
+//! ```text
 //!   idle --reason--> scheduled(stand_at) --time--> asked(epoch) --majority--> won
 //!                          ^                            |
 //!                          +------ no majority ---------+
+//! ```
 //!
-//! A reason is a failed primary, a lame one (it lost its data), or a manual failover. The better
-//! the offset, the lower the rank, the earlier a replica stands. Among our own kind the pace is
-//! tens of milliseconds. With a foreign voter a candidacy must not fail, because stock voters deny
-//! a second vote for the same primary for twice the node timeout. They also deny the first one as
-//! long as they have not heard of the failure. Stock replicas wait 500 to 1000 ms for that news to
-//! get around; ours carry it themselves, on the links on which they ask, and wait only to learn
-//! whose copy is best. A request goes out only once its epoch is durable, and the win is told only
-//! once it is (see the gate in `node.rs`).
+//! A replica runs when its primary has failed, when its primary has restarted without data, or in a
+//! manual failover. A higher offset gives a lower rank, and a lower rank runs earlier. Among
+//! Holdfast nodes the delays are tens of milliseconds.
 //!
-//! Not known here: how voters decide; see `votes.rs`.
+//! With Redis or Valkey voters the first attempt must succeed, because they deny a second vote for
+//! the same primary for twice the node timeout. They also deny the first vote until they have heard
+//! of the failure. Their replicas wait 500 to 1000 ms for the news to spread. A Holdfast replica
+//! sends the FAIL itself, on the link that carries its request, and waits only to learn which
+//! replica has the best copy.
+//!
+//! A vote request is sent only once its epoch is durable, and so is the announcement of a win
+//! (`durability_gate.rs`). For the voter's side, see `votes.rs`.
 
 use std::collections::BTreeSet;
 

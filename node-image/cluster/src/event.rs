@@ -1,6 +1,4 @@
-//! What can happen to a node, and the small values that events and [`crate::Ready`] share.
-//!
-//! Not known here: what follows from an event.
+//! The input events of a node, and the small types that they share with [`crate::Ready`].
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,8 +1,7 @@
-//! Carries out CLUSTER commands.
+//! Executes CLUSTER commands.
 //!
-//! A command is checked whole before it changes anything; a change that must not be forgotten
-//! answers only once it is durable. The texts of errors are Redis 7.0's. Not known here: where
-//! the command came from.
+//! A command is fully validated before it changes anything. A change that must survive a restart is
+//! acknowledged only once it is durable. The error texts match Redis 7.0.
 
 use holdfast_wire::id::{NodeId, ShardId};
 use holdfast_wire::slot::SlotSet;

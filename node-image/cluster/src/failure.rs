@@ -1,12 +1,12 @@
-//! Who is suspected (PFAIL), who has failed (FAIL), and who is forgiven.
+//! Sets and clears the PFAIL (suspected) and FAIL flags.
 //!
-//! A suspicion is one node's opinion: silence for the node timeout, a shorter one among our own
-//! kind (see `failure_detector.rs`), or a refused connection, which says that the process is gone. A failure
-//! is the opinion of a majority of the primaries that own slots; whoever counts the majority tells
-//! everybody by a FAIL packet. `HOLDFAST DEAD` is the third way: the operator knows that this very
-//! life of a node is over.
+//! PFAIL is one node's opinion. It follows silence for the node timeout, a shorter silence among
+//! Holdfast nodes (`failure_detector.rs`), or a refused connection, which shows that the process is
+//! gone.
 //!
-//! Not known here: what a failure of a primary leads to; see `election.rs`.
+//! FAIL is the opinion of a majority of the primaries that own slots. The node that counts the
+//! majority broadcasts a FAIL packet. `HOLDFAST DEAD` also sets FAIL: with it, the operator reports
+//! that a specific incarnation of a node has exited. For what follows, see `election.rs`.
 
 use holdfast_wire::bus::{Body, Header};
 use holdfast_wire::id::{BootId, NodeId};

@@ -1,45 +1,47 @@
-//! Signs of life: how long a voter may be silent before it is suspected.
+//! The adaptive failure detector: how long a voter may be silent before it is suspected.
 //!
-//! The node timeout (15 s) is patient because one number has to fit every network and every load.
-//! Among our own kind silence is measured instead. Primaries ask each other ten times a second, for
-//! a lease or just whether somebody is there, and every question is answered at once:
+//! The node timeout (15 s) is long because one number has to fit every network and load. Holdfast
+//! nodes measure instead. Primaries probe each other ten times a second, with a lease request or a
+//! plain probe, and every probe is answered at once:
 //!
-//!   question . . . answer . . . . . question . . . answer . . . . . question . . . . . . . PFAIL
-//!                    |<--- gap: what is usual --->|                     silence > patience
+//! ```text
+//!   probe . . . reply . . . . . probe . . . reply . . . . . probe . . . . . . . PFAIL
+//!                 |<------ usual gap -------->|                silence > timeout
+//! ```
 //!
-//! - **An answer counts, not a word.** Who sends and does not hear is as good as gone: it gets no
-//!   lease.
-//! - **Patience** is `silence_ms`, or three times the longest gap that was usual of late with that
-//!   peer, up to [`PATIENCE_MAX`] times `silence_ms`: on a busy machine everybody is late.
-//! - **A false alarm teaches** a large cluster, whose alarms are a load of their own. Who had
-//!   failed by the word of the majority, was replaced by nobody and answers again was only late:
-//!   patience with it doubles, up to the node timeout, and is halved again by and by. So a machine
-//!   with far too much to do comes to rest.
-//! - **Our own lateness is no silence of others.** After a pause (a stopped process, a throttled
-//!   one, a machine with too much to do) their answers lie in our sockets and were not read yet. So
-//!   silence is counted in time that this node was awake: a gap between two of its own turns counts
-//!   for no more than [`NAP_MS`].
-//! - A suspicion is told to all voters at once, and so is its end: two opinions of different
+//! - **Only replies count.** A node that can send but not receive is as good as gone, because it
+//!   gets no lease.
+//! - **The timeout** is `silence_ms`, or three times the longest usual gap recently seen with that
+//!   peer, up to [`PATIENCE_MAX`] times `silence_ms`. On a busy host every node is late.
+//! - **False alarms raise the timeout** in a large cluster, where alarms add load. A peer that was
+//!   marked FAIL, was not replaced and replies again was only late. Its timeout doubles, up to the
+//!   node timeout, and is halved again over time. This lets an overloaded host settle.
+//! - **This node's own pauses do not count.** After the process was stopped, throttled or starved,
+//!   replies may be unread in its sockets. So silence is measured in time that this node was
+//!   running: a gap between two of its turns counts for at most [`NAP_MS`].
+//! - A suspicion is sent to all voters at once, and so is its withdrawal. Reports from different
 //!   moments must never add up to a majority.
 //!
-//! Stock servers, and peers that never answered such a question, are judged by the node timeout
-//! alone.
+//! Redis and Valkey servers, and peers that have never answered a probe, are judged by the node
+//! timeout alone.
 //!
-//! Everybody asks everybody: five primaries 200 questions a second, fifty 24,500, with as many
-//! answers, which is more than a small machine can do. So many voters are asked in turns:
+//! All-to-all probing costs 200 probes a second with five primaries and 24,500 with fifty, plus as
+//! many replies. That is too much for a small host, so large clusters probe in rotation:
 //!
+//! ```text
 //!   round        1         2         3         4
-//!   asked     A B C D   E F G H   I J K L   A B C D      leave needs a majority of the answers
+//!   probed    A B C D   E F G H   I J K L   A B C D      a lease needs a majority of replies
+//! ```
 //!
-//! - **Nobody is spared who is needed.** When too few grant a lease, because they are dead or
-//!   packets are lost, everybody is asked each time, as in a small cluster.
-//! - **One question at a time**, then: a connection that stands loses nothing. Where answers are
-//!   late since the machines have too much to do, more questions would keep them late for ever.
-//! - Silence is no sign before a question, so it counts from there.
-//! - While a large cluster is being made, each node has a connection to each to open and to hear
-//!   of. Nobody is blamed for being late then; the node timeout still holds.
+//! - **Rotation never costs a lease.** When too few voters grant one, because they are dead or
+//!   packets are lost, all are probed in every round, as in a small cluster.
+//! - **One probe is outstanding per peer**, because an open connection loses nothing. If replies
+//!   are late from overload, more probes would keep them late.
+//! - Silence counts from the time of the probe.
+//! - While a large cluster is forming, every node opens a connection to every other. Only the node
+//!   timeout applies during that time.
 //!
-//! Not known here: what a majority of suspicions leads to; see `failure.rs`.
+//! For what a majority of suspicions leads to, see `failure.rs`.
 
 use holdfast_wire::bus::lease::Step;
 use holdfast_wire::id::NodeId;

@@ -1,12 +1,12 @@
-//! A volume that belongs to another cluster.
+//! Handles a volume that belongs to another cluster.
 //!
-//! nodes.conf names the cluster that its node is a member of. Where `holdfast-cluster-id` is
-//! another one, the volume was kept from a cluster that is gone, and what it says of slots, epochs
-//! and members may be long outdated. So the node stays out: it writes no file, speaks with no node,
-//! and tells the operator what is on record. `HOLDFAST ADOPT` makes the volume the configured
-//! cluster's; from then on all is as after any other start.
+//! nodes.conf records the node's cluster id. If `holdfast-cluster-id` differs, the volume was
+//! retained from a deleted cluster, and its slots, epochs and members may be long out of date. The
+//! node then stays isolated: it writes no file, contacts no node, and reports the recorded state to
+//! the operator.
 //!
-//! Not known here: which volumes may be adopted; the operator decides it.
+//! `HOLDFAST ADOPT` assigns the volume to the configured cluster, and the node continues as after a
+//! normal start. The operator decides which volumes to adopt.
 
 use holdfast_wire::id::ClusterId;
 

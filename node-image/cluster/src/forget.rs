@@ -1,11 +1,9 @@
-//! Members that are forgotten, here and everywhere.
+//! `CLUSTER FORGET`: removes a member from this node and from the cluster.
 //!
-//! `CLUSTER FORGET` removes a member from one node, and every other one would bring it back by
-//! gossip. So a forgotten id is not learned again for a minute. Since Redis 7.2 the order travels
-//! too: heartbeats name who is forgotten and for how long still, and whoever hears it forgets as
-//! well. It is told to those who know this extension: our own kind, and stock servers from 7.2 on.
-//!
-//! Not known here: how a member is met again; see `handshake.rs`.
+//! Gossip from other nodes would bring the member back, so a forgotten id is banned for a minute.
+//! As in Redis 7.2, heartbeats carry the banned ids and their remaining times, and receivers forget
+//! them too. This extension is sent only to peers that support it: Holdfast nodes, and other
+//! servers from version 7.2.
 
 use holdfast_wire::id::NodeId;
 

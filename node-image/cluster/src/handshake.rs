@@ -1,22 +1,25 @@
-//! Joining: MEET, the handshake, and the cluster id that keeps two clusters apart.
+//! Joining a cluster: MEET, the handshake, and the cluster id that keeps clusters apart.
 //!
+//! ```text
 //!   A: CLUSTER MEET B      A --MEET--> B      B makes a handshake entry for A's address
 //!                          A <--PONG-- B      A learns B's id: B is a member for A
 //!                          B --PING--> A
 //!                          B <--PONG-- A      B learns A's id: A is a member for B
+//! ```
 //!
-//! **Who is let in.** A node tells its `holdfast-cluster-id` in our extension, so never in the
-//! MEET itself (see `wire::bus`). A handshake with a node of our kind therefore ends only with a
-//! packet that has the extension, and until then nothing of that node is believed (`incarnations.rs`).
+//! **Admission.** A node sends its `holdfast-cluster-id` in the Holdfast extension, which the MEET
+//! itself never carries (see `wire::bus`). A handshake between Holdfast nodes therefore completes
+//! only on a packet with the extension. Until then the peer is not trusted (`incarnations.rs`).
 //!
+//! ```text
 //!   theirs \ ours    none       X
 //!   none             joins      refused (*)
 //!   X                refused(*) joins
 //!   Y                refused(*) refused       (*) let in by cluster-allow-foreign-nodes
+//! ```
 //!
-//! A stock node counts as "none". Refused packets are dropped and counted, also from members, so
-//! that two clusters stay apart even when addresses are used again. Not known here: what members
-//! tell each other.
+//! A Redis or Valkey node counts as "none". Refused packets are dropped and counted, even those
+//! from members, so that two clusters stay apart when IP addresses are reused.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,7 +1,6 @@
-//! A handful of nodes in one thread: links, disks and replication as simple as they can be.
+//! A few nodes in one thread for this crate's tests. The full simulator is `tests/sim`.
 //!
-//! For promises of this crate alone; tests/sim is the real simulator. Messages take one
-//! millisecond, a disk takes `disk_ms`, replication copies the primary's offset every 10 ms.
+//! A message takes 1 ms, a disk write takes `disk_ms`, and replicas copy the offset every 10 ms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

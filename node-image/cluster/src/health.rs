@@ -1,11 +1,9 @@
-//! `cluster_state`: whether this node serves.
+//! `cluster_state`: whether this node serves clients.
 //!
 //! It does while every slot is covered (unless partial coverage is allowed) and a majority of the
-//! primaries that own slots is within reach. A primary that was cut off, or that comes back with
-//! slots on record, waits a little before it serves again: the others may have replaced it, and
-//! their word needs a moment to arrive.
-//!
-//! Not known here: what a command gets then; see `route.rs`.
+//! primaries that own slots is reachable. A primary that was partitioned, or that restarts with
+//! slots in nodes.conf, waits briefly before it serves: it may have been replaced, and the news
+//! takes time to arrive.
 
 use crate::event::Millis;
 use crate::lease::Lease;

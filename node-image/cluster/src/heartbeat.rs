@@ -1,11 +1,12 @@
-//! Heartbeats: whom to ping and when, what to tell about others, what to learn from it.
+//! Heartbeats and gossip: whom to ping, what to report about other nodes, what to learn.
 //!
-//! Once a second, of five members drawn by lot, the one that was silent for longest is pinged;
-//! and everybody from whom nothing came for half the node timeout. Each heartbeat tells of a tenth
-//! of the members, at least three, and of all that are suspected, so that suspicions meet fast.
-//! Who has just joined is told of first, and at once: until then only the node that it met knows
-//! it, and if that one died, nobody would ever hear the newcomer.
-//! Not known here: when suspicions make a failure.
+//! Once a second the node picks five random members and pings the one that has been silent longest.
+//! It also pings every member that has been silent for half the node timeout. Each heartbeat
+//! gossips about a tenth of the members (at least three) and about all suspected ones, so that
+//! failure reports converge quickly.
+//!
+//! A new member is announced first and immediately. Until then only the node that it met knows it,
+//! and if that node died, no other would accept the newcomer's packets.
 
 use std::net::IpAddr;
 

@@ -1,9 +1,8 @@
-//! Packets that came in: who sent them, whether they are heard at all, and what they change.
+//! Incoming packets: identifies the sender, decides whether to accept them, and dispatches them.
 //!
-//! The order matters. First the cluster id (a packet of another cluster changes nothing, nor does
-//! one of which nobody knows that yet), then the sender's identity (by id, never by address), then
-//! what the header says of the sender, and at last the body. Not known here: the rules of each
-//! topic; they live in the files named after them.
+//! The order matters. First comes the cluster id: a packet from another cluster, or from an
+//! unverified one, changes nothing. Then come the sender's identity (by id, never by address), the
+//! sender's state in the header, and last the body.
 
 use holdfast_wire::bus::{Body, Header, Heartbeat, Packet, decode, flags, frame_type};
 use holdfast_wire::bus::{lease, light, outcome};

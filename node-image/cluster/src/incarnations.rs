@@ -1,22 +1,24 @@
-//! Whose word counts: who has told its cluster, and which process speaks for a node.
+//! Decides which packets to trust: the sender's cluster id, and which process speaks for a node.
 //!
-//! A packet does not say of which cluster its sender is; the extension of a heartbeat does, and who
-//! has just started begins without, since it does not know whom it speaks to:
+//! Only a heartbeat's extension carries the cluster id. A node that has just started omits the
+//! extension, because it does not know yet whether the peer supports it:
 //!
 //! ```text
-//!   A ── PING ────────────────> B   A may be a copy of a member's volume, started in another
-//!     <─ PONG, B's cluster id ─     cluster: it is answered, and changes nothing
-//!     ── PING, A's cluster id ─>    from now on B believes what comes on this link
+//!   A ── PING ────────────────> B   A may be a clone of a member's volume, started in another
+//!     <─ PONG, B's cluster id ─     cluster: B replies, but changes nothing
+//!     ── PING, A's cluster id ─>    from now on B trusts packets on this link
 //! ```
 //!
-//! **Lives.** A volume that was copied within its cluster makes two processes with one node id.
-//! Each start of a process has a boot id, which tells them apart. The one that was first is the
-//! node: what the other one says gets a PONG as well, and moves no address, claims no slot, gets no
-//! vote and no lease, until the first is over. That is so when its host refuses connections and no
-//! link of it stands, or when it has been silent for a while: a host that is gone refuses nothing,
-//! and links break between living nodes too. What it was granted counts until it has run out.
+//! **Incarnations.** A volume cloned within its cluster yields two processes with one node id. Each
+//! start of a process has a boot id, which tells them apart. The first process is the node. The
+//! second gets a PONG, but cannot change the address, claim slots, or get a vote or a lease until
+//! the first has ended.
 //!
-//! Not known here: two processes over one data directory, which the shell refuses to start.
+//! The first has ended when its host refuses connections and it has no link left, or when it has
+//! been silent for a while. Both tests are needed: a host that is gone refuses nothing, and links
+//! also break between live nodes. Its lease counts until it expires.
+//!
+//! Two processes on one data directory are prevented by the server's lock file.
 
 use holdfast_wire::bus::{Body, Holdfast, Packet};
 use holdfast_wire::id::{BootId, NodeId};

@@ -1,39 +1,37 @@
-//! Leases: by whose leave a primary acknowledges writes.
+//! Write leases: a primary acknowledges writes only while a majority of voters allows it.
 //!
-//! A primary that is cut off does not know that it was replaced. So it asks the voters for leave,
-//! several times a second, and acknowledges nothing without it:
+//! A partitioned primary cannot know that it was replaced. So it requests a lease from the voters
+//! several times a second, and acknowledges nothing without one:
 //!
+//! ```text
 //!   primary --Ask(sent at t)--> voters      each notes: granted until it answered + lease
 //!   primary <--Grant(t)-------- voters      a majority: may acknowledge until t + lease
+//! ```
 //!
-//! The primary counts from when it sent, a voter from when it answered, so the voter's promise
-//! always outlives the primary's leave; clocks are never compared, and for their different pace the
-//! voter keeps its promise longer than it said ([`promise_ms`]). Who replaces a primary needs
-//! leave as well, and this is what keeps the two apart (S3):
+//! The primary counts from its request and a voter from its reply, so the voter's promise outlives
+//! the lease. Clocks are never compared. To allow for drift, a voter keeps its promise longer than
+//! it said ([`promise_ms`]). A successor needs a lease too. These rules keep the two apart (S3):
 //!
-//! - A voter gives a successor none before its own grant to the predecessor has run out, unless
-//!   that was given back (a manual failover) or the predecessor's process is proven dead: its
-//!   host refuses connections to the bus and to all ports for clients and no link of it stands, or
-//!   the operator said so. Another process with its id is no proof (`incarnations.rs`), and waits as well.
-//! - The first leave of an elected successor (`entering`, durable with the claim) must come from a
-//!   whole majority of the *others*: its shard's own voice was the predecessor's, who counted it
-//!   too. After that its own voice counts. So enough voters know the claim that the predecessor
-//!   cannot find a majority any more, even if it never hears of it. A predecessor that follows the
-//!   successor has passed its voice on itself.
-//! - A voice may be one of the past as well: a voter that was replaced and does not know it would
-//!   grant what its successor grants to another. So a voter grants only while it has *standing*: a
-//!   majority takes it for the owner of its slots (Know), which needs no standing of theirs;
-//!   otherwise nobody could begin.
-//! - Until it has entered, a successor is no voter at all: it grants nothing and votes for nobody,
-//!   or two of them could vouch for each other while the voices of their shards still speak.
-//! - A voter that has just started, or become one, waits two leases before it grants: it does not
-//!   know what it, or the shard's voice before it, granted; the first lease is for the standing of
-//!   that voice, the second for what it granted last.
+//! - A voter grants a successor nothing until its grant to the predecessor has expired, was
+//!   returned (manual failover), or the predecessor is proven dead. Proof is the operator's report,
+//!   or refused connections on the bus port and all client ports with no link left. Another process
+//!   with the same id is no proof (`incarnations.rs`), and waits too.
+//! - The first lease of an elected successor (`entering`, persisted with the claim) needs a full
+//!   majority from the *other* voters, because the predecessor also counted the shard's own vote.
+//!   After that its own vote counts. Enough voters then know the claim that the predecessor cannot
+//!   find a majority, even if it never hears of it. A predecessor that already follows the
+//!   successor has passed on its vote.
+//! - A voter that was replaced without knowing it could grant a lease that its successor grants to
+//!   another node. So a voter grants only while it has *standing*: a majority confirms that it owns
+//!   its slots (Know). Confirming needs no standing, or no node could start.
+//! - Until it has its first lease, a successor grants nothing and votes for no one. Otherwise two
+//!   successors could vouch for each other while their predecessors still vote.
+//! - A new or restarted voter waits two lease periods before it grants, because it does not know
+//!   what it or its predecessor granted: one for that standing, one for the last grant.
 //!
-//! `CLUSTER FAILOVER TAKEOVER` asks nobody, for when the majority is gone: who orders it answers
-//! for the death of the old primary, and its own voice counts at once.
-//! There are no leases with fewer than three voters or with a voter that does not know them.
-//! Not known here: what waits while leave is missing; see the shell.
+//! `CLUSTER FAILOVER TAKEOVER` needs no majority. Whoever issues it vouches that the old primary is
+//! dead, and the new primary's own vote counts at once. Leases are off with fewer than three
+//! voters, or if a voter does not support them.
 
 use std::net::SocketAddr;
 

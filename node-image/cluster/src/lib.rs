@@ -1,23 +1,24 @@
-//! The cluster protocol as a value: gossip, failure, election, epochs, who owns which slot.
+//! The cluster protocol as a state machine without I/O: gossip, failure detection, elections,
+//! epochs and slot ownership.
 //!
-//! A [`Node`] takes an [`Event`] and the time and gives a [`Ready`]: what to persist, what to
-//! send, when to wake it again. Time, randomness, disk and network are arguments, so that a whole
-//! cluster runs in one thread, in virtual time, from a seed.
+//! A [`Node`] takes an [`Event`] and the time, and returns a [`Ready`]: what to persist, what to
+//! send and when to wake it. Time, randomness, disk and network are arguments, so a whole cluster
+//! can run in one thread, in virtual time, from a seed.
 //!
-//!   shell:  socket / timer / disk / core  --Event-->  Node::handle(now, event)  --Ready-->  shell
+//! ```text
+//!   socket / timer / disk / commands  --Event-->  Node::handle(now, event)  --Ready-->  caller
+//! ```
 //!
-//! The contract with the shell:
-//! - **Links.** A link is one TCP connection on the bus. For outbound links the node draws the id
-//!   and asks for it by [`Ready::connect`]; for inbound ones the shell does
-//!   ([`LinkId::inbound`]). Ids are never used twice. Of each link there is at most one
-//!   `Connected` or `ConnectFailed`, then packets, then `Closed` unless the node itself closed it.
-//! - **Durability.** A message or an answer with a ticket waits until that ticket, or a later
-//!   one, is `Persisted`. All others go at once. Order is kept among the messages of a link that
-//!   do not wait; a message that waits may be overtaken.
-//! - **Time.** `now` never goes back. It is milliseconds since the Unix epoch: read the wall
-//!   clock once at the start and add the monotonic clock to it.
+//! The contract with the caller (the server or the simulator, also called the shell):
 //!
-//! Not known here: sockets, files, keys and values, how a command is parsed into RESP.
+//! - **Links.** A link is one TCP connection on the bus. The node assigns the id of an outbound
+//!   link and requests it through [`Ready::connect`]. The caller assigns the id of an inbound link
+//!   ([`LinkId::inbound`]). Ids are never reused. A link has at most one `Connected` or
+//!   `ConnectFailed`, then packets, then `Closed` unless the node itself closed it.
+//! - **Durability.** A message or reply with a ticket waits until that ticket, or a later one, is
+//!   `Persisted`. All others are sent at once, in order per link, and may overtake waiting ones.
+//! - **Time.** `now` is milliseconds since the Unix epoch and never goes back. Read the wall clock
+//!   once at startup and add the monotonic clock to it.
 
 mod claims;
 pub mod command;

@@ -1,9 +1,9 @@
-//! Links: opened, lost, opened again; where a member is looked for; sending.
+//! Bus links: connecting, reconnecting, resolving a member's address, and sending.
 //!
-//! Each member gets one outbound link, on which we ping and it answers; what it asks comes on the
-//! link that it opened to us. A refused connection says that the process is gone, so it is
-//! passed on at once. The announced hostname is asked again whenever a link fails, because a
-//! restarted pod has another address. Not known here: what packets mean.
+//! Each member gets one outbound link, which carries our pings and its replies. Its own requests
+//! arrive on the link that it opened. A refused connection shows that the process is gone, and is
+//! reported at once. The announced hostname is resolved again whenever a link fails, because a
+//! restarted pod has a new IP address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

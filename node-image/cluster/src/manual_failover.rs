@@ -1,20 +1,20 @@
-//! Manual failover, and the hand-over of a primary that leaves.
+//! Manual failover, and the switchover of a primary that is shutting down.
 //!
+//! ```text
 //!   replica --MFSTART--> primary          the primary stops writes
 //!   replica <--PING, paused, offset--     no write follows that offset
 //!   replica applies up to the offset, then asks for votes by force; the primary votes too
+//! ```
 //!
-//! The pause happens in another thread, so the primary says "paused" only after the core told the
-//! offset at which it stopped. A hand-over (SIGTERM) is the same, begun by the primary: it asks
-//! the replica that has most, by our extension, to do this.
+//! Writes are paused on another thread, so the primary reports "paused" only after that thread has
+//! reported its final offset. A switchover on SIGTERM works the same way, but the primary starts
+//! it: it uses the Holdfast extension to ask the replica with the highest offset.
 //!
-//! What the replica lacks then is lost, so it must have a copy of the shard's data, and for the
-//! failover above be in sync: offsets of two histories say nothing about each other. Redis asks for
-//! neither, and lets a replica in its first sync wipe its primary by FORCE. Only TAKEOVER goes
-//! without a copy, and only in the place of a primary that serves nothing: it is the way to have
-//! slots served again whose data is lost.
-//!
-//! Not known here: how votes are counted; see `election.rs`.
+//! Whatever the replica lacks is lost. So it must have a copy of the shard's data, and for the
+//! failover above it must be in sync, since offsets of different histories are not comparable.
+//! Redis requires neither, and lets a replica in its first sync wipe its primary with FORCE. Only
+//! TAKEOVER works without a copy, and only if the primary is not serving. It is the way to bring
+//! back slots whose data is lost.
 
 use holdfast_wire::bus::Body;
 use holdfast_wire::id::NodeId;

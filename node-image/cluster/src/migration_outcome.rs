@@ -1,18 +1,17 @@
-//! What became of slots that a node was told to take: asked and answered on the bus.
+//! A bus query for the outcome of a slot migration: did the target claim the slots?
 //!
-//! The source of a slot migration, its next life and its replicas may serve the slots again only
-//! once they know that nobody has claimed them and nobody will (`docs/adr/0008`). The target's core
-//! may be busy with a script or with loading for minutes. But a claim is made here, in the cluster
-//! value, so this is who answers:
+//! The source, its next incarnation and its replicas may serve the slots again only once they know
+//! that the target has not claimed them and never will (ADR 8). The target's command thread may be
+//! busy for minutes with a script or with loading. Claims are made in this state machine, so it
+//! answers the query itself:
 //!
 //! ```text
-//!   asker ── Ask ──> target      claimed, or not their owner's in its view: Open
-//!         <─ Void ──             otherwise: and from now on a claim that the core asks for by that
-//!                                word is refused, until the slots begin to come anew
+//!   asker ── Ask ──> target      Open: claimed, or the target sees another owner
+//!         <─ Void ──             otherwise; from now on the target refuses a claim based on
+//!                                that TAKE, until a new import of the slots starts
 //! ```
 //!
-//! Answers have the number of their question: one that comes late answers nothing else. Not known
-//! here: what the asker does next (the shell's migrations).
+//! A reply carries the number of its query, so a late reply cannot be mistaken for a newer one.
 
 use std::collections::BTreeMap;
 

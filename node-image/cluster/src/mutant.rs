@@ -1,7 +1,6 @@
-//! Faults on purpose: each must be found by tests/sim, or its checkers prove nothing.
+//! Deliberate protocol bugs. `tests/sim` must detect each one, which validates its checkers.
 //!
-//! A build without the feature `mutants` has none of them, and the compiler drops the questions.
-//! Not known here: what a fault breaks.
+//! Without the `mutants` feature they are compiled out.
 
 use crate::config::Config;
 

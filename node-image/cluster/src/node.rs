@@ -1,12 +1,11 @@
-//! The node: the value that takes events and gives [`Ready`].
+//! [`Node`]: the state machine that takes events and returns [`Ready`].
 //!
-//! One event is one turn: the event's own rules run first, then what follows from the new state
-//! (cluster state, elections, hand-over), then the wishes to the shell are drawn up.
+//! One event is one turn. The event's handler runs first, then whatever follows from the new state
+//! (cluster state, elections, switchover). Last, the requests to the caller are assembled.
 //!
+//! ```text
 //!   event -> dispatch -> follow_up -> seal (persist, routing, role) -> Ready
-//!
-//! Not known here: anything about the world but what events tell, and what may be said before it
-//! is durable (`durability_gate.rs`).
+//! ```
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -1,18 +1,20 @@
-//! nodes.conf: what a node knows about its cluster across restarts.
+//! The nodes.conf format: the cluster state that a node keeps across restarts.
 //!
-//! One line a node, in the format of Redis 7.2, then one of variables:
+//! There is one line per node, in the format of Redis 7.2, followed by a line of variables:
 //!
+//! ```text
 //!   <id> <ip>:<port>@<bus port>,<hostname>,shard-id=<id> <flags> <primary or -> <ping> <pong>
 //!        <epoch> <link state> <slot or range>... [<slot>->-<id>]... [<slot>-<-<id>]...
 //!   vars currentEpoch <n> lastVoteEpoch <n>... clusterId <id> edition <n>
+//! ```
 //!
-//! The cluster id says whose the volume is (`foreign_volume.rs`). Editions count the texts of a node, so
-//! that of two of them the newer is known.
+//! The cluster id identifies the cluster that the volume belongs to (`foreign_volume.rs`). The
+//! edition increases with each saved text, which tells the newer of two copies.
 //!
-//! What changes all the time and is worthless after a restart (times, suspicions, link states) is
-//! written as a constant, so that equal knowledge is an equal text and nothing is written twice.
-//! Fields that we do not know are skipped; a line that makes no sense is an error that names it,
-//! because a node with half a memory could vote twice. Not known here: disk.
+//! Volatile fields (timestamps, PFAIL flags, link states) are written as constants. Equal state
+//! then gives equal text, and redundant writes can be skipped. Unknown fields are ignored. A
+//! malformed line is an error that names the line, because a node with partial state could vote
+//! twice.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

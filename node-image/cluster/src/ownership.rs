@@ -1,14 +1,15 @@
-//! Who owns which slot.
+//! The table of slot owners.
 //!
-//! Owners are few and packets carry bitmaps, so the table keeps one bitmap an owner, not one
-//! owner a slot: a claim over thousands of slots is a few hundred word operations.
+//! Owners are few and packets carry bitmaps, so the table keeps one bitmap per owner instead of one
+//! owner per slot. A claim on thousands of slots takes a few hundred word operations.
 //!
+//! ```text
 //!   A: 1111100000000000
 //!   B: 0000011111000000      a claim {4,5,6} by C, when granted:  A loses 4, B loses 5 and 6
+//! ```
 //!
-//! Invariants: the bitmaps do not overlap, none of them is empty, and their sizes add up to
-//! `assigned`, which is asked with every event. Not known here: epochs.
-//! Whether a claim may take a slot from its owner is decided in `claims.rs`.
+//! Invariants: the bitmaps do not overlap, none is empty, and their sizes add up to `assigned`,
+//! which is read on every event. `claims.rs` decides whether a claim wins.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};

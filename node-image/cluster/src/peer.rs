@@ -1,7 +1,4 @@
-//! What a node remembers of another one, of a link, and of a handshake.
-//!
-//! Plain records with a few questions that they can answer alone. Not known here: the rules by
-//! which they change.
+//! The records that a node keeps for each peer, link and handshake.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

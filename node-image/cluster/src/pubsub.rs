@@ -1,9 +1,9 @@
-//! Messages that clients publish, on their way between nodes.
+//! Forwards Pub/Sub messages between nodes.
 //!
-//! PUBLISH goes to every node, SPUBLISH to those of this shard. Whoever understands light packets
-//! gets the message without the long header. Such a packet names no sender: it is taken on a link
-//! on which a member has spoken before, and only then it is sent, for Valkey cuts a link that
-//! begins with one, or that comes from a node which it does not know. Not known here: who listens.
+//! PUBLISH goes to every node, SPUBLISH to the nodes of this shard. Peers that support light
+//! packets get the message without the full header. A light packet names no sender, so it is
+//! accepted and sent only on a link that has already carried a member's full packet. Valkey closes
+//! a link that starts with a light packet, or that carries one from an unknown node.
 
 use std::sync::Arc;
 

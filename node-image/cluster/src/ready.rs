@@ -1,7 +1,7 @@
-//! What a node wants from its shell after an event.
+//! [`Ready`]: what a node asks its caller to do after an event.
 //!
-//! Every field may be empty. The shell carries them out in the order of the fields: persist
-//! first, then links, then messages. Not known here: how.
+//! Every field may be empty. The caller handles them in field order: persistence, then links, then
+//! messages.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

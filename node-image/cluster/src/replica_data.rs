@@ -1,23 +1,23 @@
-//! What the data of a node is a copy of, how old it is, and how much of it counts.
+//! Tracks which data set a node holds, how old it is, and how much of it counts in an election.
 //!
-//! A replica that takes over makes its data the shard's, and everybody else's is overwritten. So
-//! it must know what it has. The time of a node is cut into *reigns*: one begins whenever it
-//! follows somebody else, or nobody.
+//! A promoted replica's data overwrites that of the rest of the shard, so a replica must know what
+//! it holds. A node's history is divided into *terms*. A new term starts whenever the node changes
+//! its primary or becomes one.
 //!
 //! ```text
-//!   reign      4              5                    6                 7
-//!   follows    P ───────────> N, which replaced P  nobody (it won)   B, of another shard
-//!   its data   P's as it is   P's as it was, until  the shard's      of no use to B's shard,
-//!              written        N's stream goes on                     until B's has come
+//!   term       4              5                     6                  7
+//!   follows    P ───────────> N, which replaced P   nobody (promoted)  B, of another shard
+//!   its data   P's, current   P's, stale, until     the shard's        useless to B's shard,
+//!                             N's stream resumes                       until B's has arrived
 //! ```
 //!
-//! Who holds the data notes in which reign it was last what a primary has ([`SyncRecord`], kept by the
-//! shell and by the simulator). The node knows from which reign on it has been in its shard, and
-//! judges by that: a note that comes late, from before a move, is no copy.
+//! The holder of the data (the server or the simulator) records the last term in which it was in
+//! sync with a primary ([`SyncRecord`]). The node knows the term in which it joined its shard. A
+//! record from before that term does not count as a copy, even if it arrives late.
 //!
-//! Offsets count the bytes of one history. A replica that has not gone on with the stream of its
-//! present primary may be ahead of it by writes that were lost when that one won, and that is no
-//! merit: see [`Node::own_offset`]. Not known here: what the data is, how replicas are synced.
+//! Offsets are comparable only within one replication history. A replica that has not resumed its
+//! current primary's stream may be ahead of it by writes that were lost in the failover. Those
+//! writes must not improve its rank: see [`Node::own_offset`].
 
 use holdfast_wire::id::NodeId;
 

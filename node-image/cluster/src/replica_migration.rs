@@ -1,7 +1,6 @@
-//! A primary without replicas gets one from a primary that has more than it needs.
+//! Replica migration: a primary without replicas gets one from a primary that has a spare.
 //!
-//! Only the replica with the smallest id among the candidates moves, so that not all do at once.
-//! Not known here: failover; an orphan's slots are safe as long as it lives.
+//! Only the candidate with the smallest node id moves, so that they do not all move at once.
 
 use holdfast_wire::id::NodeId;
 

@@ -1,9 +1,9 @@
-//! Which keys a primary retains when another node's claim takes some of its slots.
+//! Decides which keys a primary retains when another node's claim takes some of its slots.
 //!
-//! Redis deletes them. That is right after a completed migration or a failover, and loses data when
-//! a slot was reassigned by hand before all its keys had moved. A node that an operator manages
-//! retains the keys in that case, and the operator reunites them with the slot (`docs/adr/0032`).
-//! Keys that may be stale are never retained: merging them would bring deleted keys back.
+//! Redis deletes them. That is right after a completed migration or a failover, but loses data when
+//! a slot was reassigned by hand before all its keys had moved. A node managed by the operator
+//! retains the keys in that case, and the operator moves them to the slot's owner (ADR 32). Keys
+//! that may be stale are never retained, because merging them would bring deleted keys back.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;

@@ -1,7 +1,6 @@
-//! The node's own randomness: xoshiro256** from a seed, so that a seed replays a life.
+//! A seeded random number generator (xoshiro256**), so that a seed reproduces a run.
 //!
-//! It draws ids, delays and gossip targets; nothing secret hangs on it. Not known here: where the
-//! seed comes from.
+//! It picks ids, delays and gossip targets. It must not be used for secrets.
 
 /// A stream of random numbers.
 #[derive(Debug, Clone)]

@@ -1,12 +1,14 @@
-//! Where a command belongs: the immutable table that the cores ask.
+//! The immutable routing table that decides where a command runs.
 //!
-//! The bus thread publishes a new [`SlotMap`] when something that clients can see changes; a core
-//! asks it before it touches the store. One lookup is an index into 16384 small numbers:
+//! The bus thread publishes a new [`SlotMap`] whenever something visible to clients changes. The
+//! command thread consults it before it touches the store. A lookup is one index operation:
 //!
+//! ```text
 //!   slot ---> owners[slot] ---> nodes[owner - 1]      (0: nobody)
+//! ```
 //!
-//! Not known here: keys (a closure tells which of them are here, and is only called for slots in
-//! migration), how the map came about.
+//! Whether a command's keys are present comes from a closure, which is called only for slots that
+//! are being migrated.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Who serves the slots while they change hands: what each side does next, as two values.
+//! The state machines of source and target for the transfer of slot ownership in a migration.
 //!
 //! ```text
 //!   source  Flowing ─ little left ─> Asking ─ durable ─> Closing ─ all sent ─> Bound ─> Over
@@ -6,15 +6,17 @@
 //!   target  Flowing ────────────────────────────────────────── TAKE ─> Claiming ─> owner
 //! ```
 //!
-//! The source is *bound* by the word TAKE: from then on it serves the slots again only when it
-//! knows that no claim was made by that word and none will be. It learns the outcome from whoever
-//! is first: the cluster (somebody else owns the slots), the target's answer, the target asked
-//! again by the bus, or the proof that the target is gone, upon which it keeps the slots with an
-//! epoch that beats any claim which nobody has heard. A target that has not begun to claim when its
-//! source falls silent, or asks for the outcome, never will.
+//! Sending TAKE *binds* the source. From then on it serves the slots again only once it knows that
+//! the target has not claimed them and never will. It learns the outcome from whichever comes
+//! first:
 //!
-//! Not known here: keys, sockets, time. The tests walk through every order of deaths, cut links
-//! and messages.
+//! - the cluster shows another owner;
+//! - the target replies, on the migration's connection or to a query on the bus;
+//! - the target is proven gone, and the source keeps the slots with an epoch that beats any
+//!   unannounced claim.
+//!
+//! A target that has not started its claim when the source falls silent or queries the outcome
+//! never starts it. The tests explore every order of crashes, broken links and messages.
 
 /// What the source knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,14 +1,15 @@
-//! An ordered map for what is looked up with every packet and seldom changes: members and links.
+//! An ordered map on sorted vectors, for members and links: read on every packet, rarely changed.
 //!
 //! ```text
 //!   keys    [ A | C | F ]        side by side: a small cluster's fit in two cache lines
 //!   values  [ a | c | f ]
 //! ```
 //!
-//! Every turn of a node walks its members several times, and most of that time went into the nodes
-//! of a tree. Here a walk is one over a slice; the price is that an insertion moves what stands
-//! behind it, for a thousand members some microseconds.
-//! Invariants: keys ascend, and there are as many values. Not known here: what they are.
+//! Every turn iterates over the members several times, and a slice is much cheaper to iterate over
+//! than a tree. In exchange, an insertion shifts the later entries, which takes a few microseconds
+//! with a thousand members.
+//!
+//! Invariants: keys ascend, and there are as many values as keys.
 
 use std::iter::Zip;
 use std::slice;

@@ -1,4 +1,4 @@
-//! What the protocol promises, shown on a few nodes in one thread; see `harness.rs`.
+//! Tests of the protocol on a few nodes in one thread; see `harness.rs`.
 
 mod elections;
 mod failure_detector;

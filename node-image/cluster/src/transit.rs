@@ -1,29 +1,27 @@
-//! Slots that change their owner as a whole (`CLUSTER MIGRATESLOTS`): what both sides must still
-//! know after a restart.
+//! Slots in transit (`CLUSTER MIGRATESLOTS`): the state that both sides keep across a restart.
 //!
 //! ```text
-//!   source  leaving  "that node may claim these slots, with an epoch up to this one"
-//!   both    strays   "what is here of these slots does not belong here (yet, or any more)"
-//!   replica promised what its primary has under `leaving`
+//!   source   leaving   "that node may claim these slots, with an epoch up to this one"
+//!   both     strays    "the local keys of these slots do not belong here (yet, or any more)"
+//!   replica  promised  its primary's `leaving`
 //! ```
 //!
-//! The source makes `leaving` durable before it says that the target may take the slots. From that
-//! word on it is bound: it serves them again only when it knows that they were not and will not be
-//! claimed. It may also learn that the target is gone for good; then it *keeps* them with an epoch
-//! above all that the target can have taken without anybody hearing, so that a claim that lies on
-//! a dead disk is worth nothing when it wakes. For the same reason a node takes no new epoch while
-//! slots are leaving: its own heartbeat would beat the claim that it has allowed.
+//! The source persists `leaving` before it allows the target to take the slots. From then on it
+//! serves them again only once it knows that they were not and will not be claimed. If the target
+//! is gone for good, the source *keeps* them with an epoch above any that the target could have
+//! taken unannounced. A claim on the target's disk is then void if the target returns. For the same
+//! reason a node takes no new epoch while slots are leaving: its own heartbeat would beat the claim
+//! that it allowed.
 //!
-//! The word binds whoever takes the source's place as well. An election takes the highest epoch
-//! plus one, and so does a claim: a replica that won while a claim was on its way to the disk would
-//! make a second owner. So a replica that knows of a promise does not stand for election before it
-//! knows what became of the slots: the target has been asked, or the bus has told of the claim, or
-//! the target is gone for good; then the replica stands with an epoch above all that was allowed.
-//! The target's replicas have such a duty as well: a claim that only its disk knows must not have
-//! the epoch of its successor, or both would own the shard when it wakes. They stand further above.
+//! The promise also binds the source's successor. Elections and claims both take the highest epoch
+//! plus one, so a replica that won while a claim was being persisted would create a second owner. A
+//! replica that knows of a promise therefore does not run until it knows the outcome: the target
+//! has answered, the bus has shown the claim, or the target is gone for good. It then runs with an
+//! epoch above all that were allowed.
 //!
-//! Not known here: keys, the way in which they travel, who asks whom. `docs/adr/0008` has the
-//! whole protocol.
+//! The target's replicas run with a still higher epoch. A claim that exists only on the target's
+//! disk must not share its successor's epoch, or both would own the shard when the target returns.
+//! ADR 8 describes the whole protocol.
 
 use std::collections::BTreeMap;
 

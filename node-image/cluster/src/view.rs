@@ -1,6 +1,4 @@
-//! The cluster as this node sees it, in the shapes that clients and operators ask for.
-//!
-//! Everything here only reads. Not known here: RESP.
+//! Read-only views of the cluster state, in the forms that clients and the operator request.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot};

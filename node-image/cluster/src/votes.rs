@@ -1,10 +1,8 @@
-//! Elections from the voter's side.
+//! The voter's side of an election.
 //!
-//! A primary that owns slots has one vote an epoch, ever: `last_vote_epoch` is durable before the
-//! vote is sent, so that a crash does not give a second one. The same request, asked again, gets
-//! the same vote again, for a link may have broken under it.
-//!
-//! Not known here: what the candidate does with it.
+//! A primary that owns slots casts one vote per epoch. `last_vote_epoch` is durable before the vote
+//! is sent, so a crash cannot lead to a second vote. A repeated request gets the same vote again,
+//! because the link may have broken.
 
 use holdfast_wire::bus::{Body, Header};
 use holdfast_wire::id::NodeId;

@@ -1,18 +1,18 @@
-//! Stock voters as witnesses: a replica learns from their gossip that they miss its primary too.
+//! Uses the gossip of Redis and Valkey voters to confirm that they cannot reach a primary either.
 //!
-//! A stock server asks a peer every half node timeout and suspects it a whole one after it has
-//! asked: up to one and a half after the loss. But its gossip tells when it sent a ping that is
-//! still unanswered. So where such servers vote, a replica asks its primary ten times a second, and
-//! the voters as well while that one is silent:
+//! Such a server pings a peer every half node timeout, and suspects it one node timeout after the
+//! ping: up to 1.5 timeouts after the loss. Its gossip, however, shows when it sent a ping that is
+//! still unanswered. So where such servers vote, a replica probes its primary ten times a second,
+//! and also the voters while the primary is silent:
 //!
 //! ```text
 //!   loss ──────────────── node timeout ────────────────> the replica suspects: FAIL, if
 //!          a voter pings ── the same ping, unanswered ──> a majority witness it or have reported
 //! ```
 //!
-//! Nobody fails by the word of a replica alone, and clocks are not compared: a ping is known by its
-//! number, and its age by how long that number has been heard here. ADR 21 has the reasons.
-//! Not known here: how opinions are counted (`failure.rs`).
+//! A replica's opinion alone never marks a node FAIL. Clocks are not compared: a ping is identified
+//! by its timestamp, and its age is how long this node has seen that timestamp. ADR 21 gives the
+//! reasons.
 
 use holdfast_wire::bus::Gossip;
 use holdfast_wire::id::NodeId;

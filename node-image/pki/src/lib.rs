@@ -2,7 +2,7 @@
 //!
 //! The node runs these checks whenever it loads its files, and the operator runs them on the
 //! Secret. The verdict on a chain comes from the rustls verifiers that real handshakes use; this
-//! crate adds the explanation. Not known here: files, the clock, and which uses are configured.
+//! crate adds the explanation. It does no I/O and takes the time as an argument.
 
 mod defect;
 

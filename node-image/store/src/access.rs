@@ -1,12 +1,12 @@
-//! How recently, or how often, a key is used: one word in each entry.
+//! LRU and LFU tracking: 24 bits in each entry.
 //!
+//! ```text
 //!   recency     seconds of the clock at the last use, which repeat after 194 days
 //!   frequency   minutes of the clock (16 bits above) and a logarithmic counter (8 bits below)
+//! ```
 //!
-//! The counter starts at 5 so that a fresh key is not the first to go, grows with a probability
-//! that shrinks as it rises, and loses one for each `decay_min` minutes without use.
-//!
-//! Not known here: which key to evict.
+//! The counter starts at 5, so that a new key is not evicted first. It grows with a probability
+//! that shrinks as it rises, and loses one for every `decay_min` minutes without use.
 
 use crate::random::Random;
 

@@ -1,4 +1,4 @@
-//! The append-only file's manifest and its commands, as pure text.
+//! Parses and formats the AOF manifest and the commands in an append-only file.
 //!
 //! ```text
 //!   appendonlydir/
@@ -7,9 +7,8 @@
 //!     appendonly.aof.7.incr.aof
 //! ```
 //!
-//! The manifest names at most one base and any number of increments, in order; files of type `h`
-//! are history that may be deleted. An increment is a row of commands as clients send them.
-//! Not known here: the disk, and when a rewrite is due.
+//! The manifest lists at most one base file and any number of incremental files, in order. Files of
+//! type `h` are history and may be deleted. An incremental file is a sequence of RESP commands.
 
 pub mod batch;
 

@@ -1,15 +1,15 @@
-//! Strings as arrays of bits.
+//! Strings as bit arrays.
 //!
-//! Bit 0 is the highest bit of the first byte, as everywhere in this family of commands:
+//! Bit 0 is the highest bit of the first byte, as in Redis:
 //!
+//! ```text
 //!   byte      0               1
 //!   bit       0 1 2 3 4 5 6 7 8 9 ...
+//! ```
 //!
-//! Counting, searching and combining go eight bytes at a time. A range of bits that begins or ends
-//! within a byte is a run of whole bytes with a masked byte at either end.
-//!
-//! Not known here: keys, negative places, limits; the commands turn what clients say into ranges
-//! that lie within the string.
+//! Counting, searching and combining process eight bytes at a time. A range that starts or ends
+//! inside a byte is a run of whole bytes with a masked byte at either end. Callers resolve negative
+//! indexes and pass ranges that lie within the string.
 
 mod field;
 

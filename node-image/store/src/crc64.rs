@@ -1,8 +1,7 @@
-//! CRC-64 in the Jones variant, the checksum at the end of RDB files and DUMP payloads.
+//! CRC-64/Jones, the checksum at the end of RDB files and DUMP payloads.
 //!
-//! Polynomial 0xad93d23594c935a9, reflected in and out, start 0, no final xor. Sixteen tables let
-//! one step take sixteen bytes: a checksum is on the path of every full sync.
-//! Not known here: what is summed, and what a mismatch means.
+//! Polynomial 0xad93d23594c935a9, reflected input and output, initial value 0, no final XOR.
+//! Sixteen tables process sixteen bytes per step, because every full sync is checksummed.
 
 const POLYNOMIAL_REFLECTED: u64 = 0x95ac_9329_ac4b_c9b5;
 

@@ -1,23 +1,25 @@
-//! An entry: a key with its value, its expiry and what is known about its use, in one allocation.
+//! An entry: a key, its value, its expiry and its access data in one allocation.
 //!
+//! ```text
 //!   | header 8 | deadline 8 | key length 8 | number 8 or value | key ...... | text ...... |
 //!                 if it       above 255      `int`   other      always      short strings
 //!                 expires     bytes          strings values
+//! ```
 //!
+//! ```text
 //!   header, from the low bits:
 //!   access 24 | text length 8 | key length 8 | form 2 | expires 1 | long key 1 | cut 20
+//! ```
 //!
-//! A string of up to 128 bytes lies in the entry, so a pair of 16 bytes each takes 40 bytes, 48
-//! with a deadline. Any other value is a [`Value`] within the entry, and what it points to.
+//! A string of up to 128 bytes is stored inline, so a 16-byte key with a 16-byte value takes 40
+//! bytes, or 48 with a deadline. Any other value is an inline [`Value`] plus its heap data.
 //!
-//! An [`Entry`] is a pointer. Its upper 16 bits, which no address of a process uses, hold a tag of
-//! the key's hash: a table compares tags before it follows a pointer.
+//! An [`Entry`] is a pointer. Its upper 16 bits, which user-space addresses do not use, hold a tag
+//! from the key's hash. A table compares tags before it follows a pointer.
 //!
-//! The cut number tells during which cut the entry was last written; `snapshot.rs` says what follows
-//! from it. The header is an atomic only so that a read can note itself through a shared
-//! reference; no second thread ever looks at it.
-//!
-//! Not known here: the table that holds the entry, and the hash behind the tag.
+//! `cut` is the number of the snapshot during which the entry was last written (`snapshot.rs`). The
+//! header is atomic only so that a read can record the access through a shared reference. No other
+//! thread touches it.
 
 #![allow(unsafe_code)]
 

@@ -1,10 +1,7 @@
-//! A block of bytes without room to spare.
+//! A byte buffer without spare capacity.
 //!
-//! Small collections are many, and read more often than written. So a block is never larger than
-//! its bytes ask for, as far as the allocator goes: it grows by what comes and moves to a smaller
-//! one as soon as there is one that fits.
-//!
-//! Not known here: what the bytes mean.
+//! Small collections are numerous, and are read more often than written. The buffer therefore grows
+//! only by what is added, and shrinks as soon as a smaller allocator size class fits.
 
 use std::ops::Deref;
 

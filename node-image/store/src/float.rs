@@ -1,13 +1,13 @@
-//! Adding numbers with a fraction, for INCRBYFLOAT and HINCRBYFLOAT.
+//! Floating-point addition for INCRBYFLOAT and HINCRBYFLOAT.
 //!
-//! Clients see the digits of the sum, and Redis computes them with the 80-bit numbers of x86: 64
-//! bits of mantissa, to the nearest, ties to even, written with 17 places and without the zeros
-//! at their end. So that 0.1 and 0.2 come to 0.3, and 1000000.1 and 0.1 to the same digits here
-//! as there, on any machine, the format is made here from integers.
+//! Clients see the digits of the sum. Redis computes it with x86 80-bit floats (64-bit mantissa,
+//! round to nearest, ties to even), and prints 17 decimal places without trailing zeros. This
+//! module emulates that format with integers. So 0.1 + 0.2 gives 0.3, and 1000000.1 + 0.1 gives the
+//! same digits as Redis, on every architecture.
 //!
+//! ```text
 //!   value = mantissa * 2^exponent, the mantissa's highest bit set, or zero
-//!
-//! Not known here: what is done with the sum.
+//! ```
 
 use std::cmp::Ordering;
 

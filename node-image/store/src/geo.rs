@@ -1,4 +1,4 @@
-//! Places on earth as numbers that sort: geohashes of 52 bits.
+//! 52-bit geohashes: coordinates as sortable numbers.
 //!
 //! ```text
 //!   longitude  -180 ........ x ........ 180     26 bits  ─┐
@@ -6,13 +6,12 @@
 //!   latitude  -85.05 ........ y ..... 85.05     26 bits  ─┘
 //! ```
 //!
-//! The bits are interleaved, latitude below, so that all places whose numbers share their first
-//! bits lie in one box, and a box is one range of numbers. A search takes the box around its
-//! middle, of a size that the shape fits into three of them in either direction, and its eight
-//! neighbours; what they hold is then measured. 52 bits fit a double, so a sorted set can hold
-//! them as scores.
+//! The bits are interleaved, latitude in the lower position. All points that share a prefix lie in
+//! one cell, and a cell is one range of numbers. A search picks a cell size such that the shape
+//! fits into three cells in each direction. It scans the centre cell and its eight neighbours, and
+//! then filters by distance. 52 bits fit a double, so a sorted set can hold them as scores.
 //!
-//! Not known here: sorted sets. Distances are on a sphere, as Redis measures them.
+//! Distances are computed on a sphere, as in Redis.
 
 /// Metres.
 const EARTH_RADIUS: f64 = 6_372_797.560_856;

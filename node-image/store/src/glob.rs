@@ -1,15 +1,13 @@
-//! Glob patterns, as KEYS, SCAN, CONFIG GET and their like take them.
+//! Glob patterns over bytes, as used by KEYS, SCAN and CONFIG GET.
 //!
 //! ```text
 //!   *  any run of bytes      ?  any byte      [a-cx]  one of a class      [^a-cx]  none of it
 //!   \  takes the next byte as it is
 //! ```
 //!
-//! A mismatch goes back to the last `*` only, never to an earlier one, which is enough: the work
-//! is at most pattern times text, whatever the pattern. Like in Redis, a pattern that needs more
-//! than a thousand stars fits nothing.
-//!
-//! Not known here: characters; everything is bytes.
+//! A mismatch backtracks only to the last `*`, which is sufficient. The work is therefore at most
+//! pattern length times text length. As in Redis, a pattern that needs more than a thousand stars
+//! matches nothing.
 
 use holdfast_wire::slot::{Slot, key_slot, slot_prefix};
 

@@ -1,23 +1,20 @@
-//! Hashes: fields with values.
+//! The hash type.
 //!
-//! A small hash is a block of bytes, field and value in turn, in the order of insertion, searched
-//! from the start. Once it has too many fields, or one that is too long, or one that gets a
-//! deadline, it becomes a table, and stays one. OBJECT ENCODING calls them `listpack` and
-//! `hashtable`.
+//! A small hash is a block of alternating fields and values in insertion order, searched linearly.
+//! It becomes a table, permanently, when it has too many fields, a field that is too long, or a
+//! field with a deadline. OBJECT ENCODING reports `listpack` and `hashtable`.
 //!
-//! A field may have a deadline of its own. It stands in front of the value, in the same
-//! allocation, and a flag beside the hash tells of it, so that a field without one costs what it
-//! did before:
+//! A field's deadline precedes its value in the same allocation. A flag next to the hash marks it,
+//! so a field without a deadline pays nothing:
 //!
+//! ```text
 //!   plain  | value ......... |        timed  | deadline 8 | value ......... |
+//! ```
 //!
-//! A large value is an allocation of its own instead, which replies on their way out may share.
+//! A large value has its own allocation, which pending replies can share.
 //!
-//! A field whose time is over stays until the active cycle takes it out; [`HashView`] is the hash
-//! as it looks at an instant, without such fields. (Valkey 9 does the same, and so HLEN counts
-//! them.)
-//!
-//! Not known here: what time it is, and how replicas learn that a field has gone.
+//! An expired field remains until the active expiry cycle removes it. [`HashView`] shows the hash
+//! at a given time, without such fields. HLEN still counts them, as in Valkey 9.
 
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
-//! What the allocator holds for a structure, computed from its lengths and capacities.
+//! Computes the heap size of a structure from its lengths and capacities.
 //!
-//! Every count of memory is built from these functions. They do not ask the allocator, so a count
-//! is the same on every machine and in every run (ADR 31).
-//!
-//! Not known here: the structures that are counted.
+//! All memory accounting builds on these functions. They do not query the allocator, so the result
+//! is the same on every host and in every run (ADR 31).
 
 use crate::entry;
 

@@ -1,21 +1,23 @@
-//! HyperLogLog: how many different elements were added, in 12 KiB at most, off by 0.81 % typically.
+//! HyperLogLog: counts distinct elements in at most 12 KiB, with a standard error of 0.81 %.
 //!
-//! It is a string that clients may GET, SET and DUMP, so every byte is as Redis lays it out:
+//! Clients can GET, SET and DUMP the string, so its layout matches Redis byte for byte:
 //!
+//! ```text
 //!   0      4    5    8           16
 //!   "HYLL" form 000  cardinality registers ...
+//! ```
 //!
-//! The cardinality is a cache of eight bytes, lowest first; the highest bit says that it is stale.
-//! There are 16384 registers. An element's hash chooses one by its low 14 bits and offers it the
-//! length of the run of zeros behind them, plus one; a register keeps the largest offer.
+//! The cardinality is an 8-byte little-endian cache; its highest bit marks it stale. There are
+//! 16384 registers. The low 14 bits of an element's hash select a register. The register keeps the
+//! longest run of zeros seen in the remaining bits, plus one.
 //!
+//! ```text
 //!   form 0, dense   six bits a register, lowest bits first: 12288 bytes       [`dense`]
 //!   form 1, sparse  runs of equal registers, for sets of few elements        [`sparse`]
+//! ```
 //!
-//! A sparse one becomes dense when it grows beyond a limit or holds a value above 32. Whatever a
-//! client put into the string, reading it ends, and gives [`Corrupt`] where it makes no sense.
-//!
-//! Not known here: keys, and that the string is one.
+//! The sparse form becomes dense when it exceeds a size limit or holds a value above 32. Reading
+//! terminates for any string that a client may have set, and returns [`Corrupt`] if it is invalid.
 
 mod dense;
 mod estimate;

@@ -1,14 +1,12 @@
-//! Intset: whole numbers in order, each as wide as the widest needs to be.
+//! Intset: sorted integers, all stored at the width of the widest.
 //!
 //! ```text
 //!   width (u32 LE: 2, 4 or 8) | numbers (u32 LE) | number (LE) ... in ascending order
 //! ```
 //!
-//! The block is kept as RDB files and DUMP payloads have it. A number that does not fit widens
-//! all; the block never becomes narrower again, as in Redis. Lookup is a binary search, a change
-//! moves what lies behind it: this is for sets below `set-max-intset-entries`.
-//!
-//! Not known here: sets of anything else.
+//! The layout is that of RDB files and DUMP payloads. A number that does not fit widens all
+//! elements. As in Redis, the set never narrows again. Lookup is a binary search and a change
+//! shifts the tail, so this suits sets below `set-max-intset-entries`.
 
 use thiserror::Error;
 

@@ -1,4 +1,4 @@
-//! Keyspace, data types, expiry, RDB and AOF codecs; no I/O, no clock.
+//! The keyspace, data types, expiry, eviction, and the RDB and AOF codecs. No I/O and no clock.
 
 pub mod access;
 pub mod aof;

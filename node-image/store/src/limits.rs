@@ -1,8 +1,7 @@
-//! Where a collection changes its form, and the seed of every hash table.
+//! The thresholds at which collections change encoding, and the seed of all hash tables.
 //!
-//! The thresholds are configuration and may change while the store runs, so they travel as an
-//! argument of each write; a collection that was built under other thresholds keeps its form
-//! until the next write that crosses one.
+//! Thresholds can be reconfigured at run time, so each write takes them as an argument. A
+//! collection keeps its encoding until a write crosses a current threshold.
 
 use siphasher::sip::SipHasher13;
 

@@ -1,19 +1,19 @@
-//! Lists: a chain of nodes, each with a run of elements.
+//! The list type: a chain of nodes, each holding a run of elements.
 //!
+//! ```text
 //!   nodes   [a b c] - [d e] - [f g h i] - ...        at most 8 KiB each by default
 //!           open      packed   packed       open     with `list-compress-depth 1`
+//! ```
 //!
-//! Both ends are cheap. A place in the middle is found by counting nodes from the nearer end. A
-//! clone of a long list shares every node, and a write copies the one node that it touches: this is
-//! what makes a snapshot of it affordable.
+//! Both ends are cheap to reach. An index is found by counting nodes from the nearer end. A clone
+//! of a long list shares every node, and a write copies only the node that it touches, which makes
+//! snapshots cheap.
 //!
-//! With a depth, nodes farther from both ends are packed as writes push them inwards, and opened
-//! when something changes in them; a changed depth counts for nodes that are written from then on.
+//! With a compression depth, nodes are compressed (*packed*) as writes push them inwards, and
+//! decompressed when they change. A new depth applies to nodes written from then on.
 //!
-//! Invariants: no node is empty; `len` counts the elements; `nodes_bytes` is what the nodes' blocks
-//! take of the heap.
-//!
-//! Not known here: how a node is packed.
+//! Invariants: no node is empty; `len` counts the elements; `nodes_bytes` is the heap size of the
+//! nodes' blocks.
 
 use std::borrow::Cow;
 

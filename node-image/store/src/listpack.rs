@@ -1,14 +1,13 @@
-//! Listpack: a row of small strings and integers in one block of bytes, as Redis lays it out.
+//! Listpack: the Redis format for a sequence of small strings and integers in one block.
 //!
 //! ```text
 //!   total bytes (u32 LE) | elements (u16 LE, 65535 = count them) | entry ... entry | 0xff
 //!   entry: encoding and value | length of that, in 7-bit groups to be read from the right
 //! ```
 //!
-//! The length behind each entry lets a reader walk backwards. Strings that are whole numbers in
-//! their canonical spelling are kept as integers, so the same elements always give the same bytes.
-//! The format is part of RDB files and DUMP payloads; byte for byte what Redis 7 writes.
-//! Not known here: whether elements are list items or a hash' fields and values.
+//! The length after each entry allows walking backwards. Strings that are canonical integers are
+//! stored as integers, so equal elements always give equal bytes. The format is part of RDB files
+//! and DUMP payloads, and matches Redis 7 byte for byte.
 
 use thiserror::Error;
 

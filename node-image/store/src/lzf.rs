@@ -1,15 +1,16 @@
-//! LZF, the small compressor of RDB strings and listpacks.
+//! LZF, the compression of RDB strings and listpacks.
 //!
-//! A stream is a row of runs. The first byte tells the kind:
+//! A stream is a sequence of runs. The first byte gives the kind:
 //!
+//! ```text
 //!   000LLLLL                      L+1 literal bytes follow
 //!   LLLooooo oooooooo             copy L+2 bytes from offset o+1 before here (L in 1..=6)
 //!   111ooooo LLLLLLLL oooooooo    the same with a length of L+9
+//! ```
 //!
-//! A copy may overlap what it writes, which is how a long row of equal bytes becomes four bytes.
-//! Positions are looked up by a hash of four bytes in one table that lives as long as the
-//! [`Compressor`]; it never needs clearing, because entries from before carry positions below
-//! `base`. Not known here: when it is worth compressing.
+//! A copy may overlap its own output, which is how a long run of equal bytes shrinks to four.
+//! Matches are found through a hash of four bytes, in a table that lives as long as the
+//! [`Compressor`]. The table never needs clearing, because old entries have positions below `base`.
 
 use thiserror::Error;
 

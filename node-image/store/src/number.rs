@@ -1,11 +1,7 @@
-//! Numbers as text: the strict integer syntax of the protocol, and integers written without an
-//! allocation.
+//! Strict integer parsing, and integer formatting without allocation.
 //!
-//! A string counts as an integer only when writing the integer again gives the same bytes: no
-//! sign but a single minus, no leading zeros, no spaces. That is what makes it safe to store
-//! such a string as a number and to give it back unchanged.
-//!
-//! Not known here: floating point, which lives in `float.rs`.
+//! A string is an integer only if formatting that integer gives the same bytes: no plus sign, no
+//! leading zeros, no spaces. Such a string can be stored as a number and returned unchanged.
 
 use std::ops::Deref;
 

@@ -1,15 +1,14 @@
-//! A small collection in one block of bytes, which is changed in place.
+//! A small collection in one block of bytes, modified in place.
 //!
-//!   | words 4 | word | word | ...          (see `packed_element.rs`)
+//! ```text
+//!   | count 4 | element | element | ...          (see `packed_element.rs`)
+//! ```
 //!
-//! A hundred short texts cost little more than their bytes. DUMP and RDB files get them as a
-//! listpack ([`Packed::to_listpack`]). Everything is found by walking, so this is for collections
-//! below the thresholds of `*-max-listpack-*`. A place is the offset of a word from the block's
-//! start.
+//! A hundred short strings cost little more than their bytes. DUMP and RDB files get them as a
+//! listpack ([`Packed::to_listpack`]). Lookup is linear, so this suits collections below the
+//! `*-max-listpack-*` thresholds. A position (*place*) is an element's byte offset in the block.
 //!
-//! Invariant: the first four bytes tell how many words follow; an empty block has no bytes.
-//!
-//! Not known here: whether words are members, or fields with values.
+//! Invariant: the first four bytes hold the element count; an empty block has no bytes.
 
 use crate::{
     exact_buf::ExactBuf,

@@ -1,4 +1,4 @@
-//! Words: texts in a block of bytes, as small as they can be and still be found.
+//! The compact encoding of one element (also called a *word*) in a small collection.
 //!
 //! ```text
 //!   00-7f c0-df f1-f4   a whole number   } as in a listpack,
@@ -7,13 +7,11 @@
 //!             | mark | text's length, digits | number | text |
 //! ```
 //!
-//! Names are often numbered (`user:10027`), and the number takes half of its digits or less; so
-//! does one with zeros in front, which a listpack would keep as text.
+//! Names often end in a number (`user:10027`), which then takes at most half the bytes of its
+//! digits. So does a number with leading zeros, which a listpack would store as text.
 //!
-//! Equal texts are written alike, so a name is found without reading those before it: nearly all
-//! differ in the one byte that is looked at first.
-//!
-//! Not known here: what a word is about.
+//! Equal strings have equal encodings, so a search compares encoded bytes without decoding. Almost
+//! all candidates differ in the first byte compared.
 
 use crate::{
     listpack::{self, Element, head_of},

@@ -1,7 +1,6 @@
-//! Cheap random numbers for sampling, never for secrets.
+//! A fast random number generator (splitmix64) for sampling, never for secrets.
 //!
-//! The seed is an argument, so a simulation replays the same choices. The generator is
-//! splitmix64: a counter, scrambled.
+//! The seed is an argument, so a simulation can reproduce its choices.
 
 /// A stream of random numbers.
 #[derive(Clone, Debug)]

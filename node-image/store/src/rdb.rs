@@ -1,18 +1,18 @@
-//! RDB: the snapshot format of files, full syncs and DUMP payloads.
+//! RDB: the format of snapshot files, full syncs and DUMP payloads.
 //!
 //! ```text
 //!   "REDIS0010"  (AUX key value)*  (SELECTDB n  RESIZEDB keys expires  entry*)*  EOF  crc64
 //!   entry: [EXPIRETIME_MS at]  type  key  value
 //! ```
 //!
-//! [`Writer`] is fed entry by entry and gives bytes away in pieces; [`Reader`] is fed bytes in
-//! pieces and gives entries away. Neither needs a whole snapshot in memory, nor a large value
-//! twice, and neither allocates on a header's word. We write version 10, the newest that Redis 7.0
-//! accepts, and read 1 to 11. Fields with an expiry exist in Valkey's own dialect only (magic
-//! `VALKEY080`), so a snapshot with such a hash is written in it, and older readers refuse it as a
-//! whole. What the store cannot hold is an error that names key and type: nothing is dropped
-//! silently.
-//! Not known here: files, sockets, and which entries are due.
+//! [`Writer`] takes entries and yields chunks of bytes. [`Reader`] takes chunks and yields entries.
+//! Neither holds a whole snapshot in memory or a large value twice, and neither allocates based on
+//! a declared length.
+//!
+//! We write version 10, the newest that Redis 7.0 accepts, and read versions 1 to 11. Hash fields
+//! with an expiry exist only in Valkey's variant (magic `VALKEY080`). A snapshot with such a hash
+//! uses that variant, and older readers refuse the whole file. A value that the store cannot hold
+//! is an error that names the key and the type; nothing is dropped silently.
 
 mod chunks;
 mod cursor;

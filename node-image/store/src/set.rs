@@ -1,14 +1,14 @@
-//! Sets: members, each once.
+//! The set type.
 //!
+//! ```text
 //!   whole numbers only            an intset                       (`intset`)
 //!   few short members             a block of bytes                (`listpack`)
 //!   anything else                 a linear-hashing table          (`hashtable`)
+//! ```
 //!
-//! A set goes down this list as members demand it, and never up again. Redis 7.0 knows no
-//! listpacks here; with `set-max-listpack-entries 0` there are none. The table's segments are
-//! shared between a set and its clones, so a snapshot of a large set copies none of it.
-//!
-//! Not known here: operations between sets.
+//! A set moves down this list as its members require, and never back up. Redis 7.0 has no listpack
+//! sets; `set-max-listpack-entries 0` turns them off. A set shares its table's segments with its
+//! clones, so a snapshot of a large set copies nothing.
 
 use crate::{
     heap,

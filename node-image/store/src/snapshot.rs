@@ -1,29 +1,29 @@
-//! Cuts: the state of the keyspace at one instant, read out while writes go on.
+//! Point-in-time snapshots of the keyspace, read incrementally while writes continue.
 //!
-//! Every entry carries the number of the cut during which it was last written, and a cut has a
-//! cursor that walks the keyspace once:
+//! Every entry carries the number of the snapshot during which it was last written. (Method and
+//! field names call a snapshot a *cut*.) A snapshot has a cursor that walks the keyspace once:
 //!
+//! ```text
 //!   database 0, slot 0 ....... cursor ....... last slot, database 1 ...
-//!            saved, never looked at again | unsaved, if not written since the cut
+//!             saved, never visited again | unsaved, unless written since the snapshot began
+//! ```
 //!
-//! An entry is unsaved for a cut when it lies past the cursor and its number is not newer than
-//! the cut's. Numbers have 20 bits and go round; of two the newer is the one that is ahead by less
-//! than half of the circle. So no entry may fall behind by that much: each quarter of a million
-//! cuts the old numbers of all entries are moved up, at once. Whoever is about to change, remove
-//! or flush an unsaved entry first hands its old state to the cut's side buffer; the scanner gives
-//! out the side buffer before it walks on. So each entry of the instant is given out exactly once,
-//! with the value that it had then, and nothing that came later is.
+//! An entry is unsaved if it lies past the cursor and its number is not newer than the snapshot's.
+//! Before an unsaved entry is changed, removed or flushed, its old state goes to the snapshot's
+//! side buffer. The scanner drains that buffer before it advances. So every entry that existed at
+//! the snapshot point is emitted exactly once, with its value at that point, and no later entry is.
 //!
-//! Inside a table the cursor is a point on the line of reversed hash bits (see `table.rs`), and
-//! each entry is compared with that point, so splits and merges between two slices move nothing
-//! across it. Flushed tables are handed over whole, with the cursor's place in them. Databases are
-//! walked by an id that goes with their tables, and shown under the number that they had at the
-//! cut, so exchanging two of them changes nothing for it.
+//! Numbers have 20 bits and wrap around: the newer of two is ahead by less than half the range. To
+//! keep entries from falling that far behind, all old numbers are raised at once every quarter of a
+//! million snapshots.
 //!
-//! A value is handed over as a clone, which shares all nodes of a large collection; what it costs
-//! is counted in `snapshot/side_buffer.rs`.
+//! Within a table the cursor is a position in reversed-hash order (see `table.rs`), so splits and
+//! merges never move an entry across it. A flushed table is handed over whole, with the cursor's
+//! position. Databases are walked by an id that stays with their tables, and are emitted under
+//! their number at the snapshot point, so SWAPDB has no effect on a snapshot.
 //!
-//! Not known here: files and sockets. Who scans decides how much per slice.
+//! A value is handed over as a clone, which shares all nodes of a large collection.
+//! `snapshot/side_buffer.rs` accounts for its cost. The caller chooses the size of each step.
 
 use std::sync::Arc;
 

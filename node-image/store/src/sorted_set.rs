@@ -1,18 +1,18 @@
-//! Sorted sets: members with scores, in the order of the scores.
+//! The sorted set type.
 //!
+//! ```text
 //!   few short members   a block of bytes, in order (`sorted_set/block.rs`)       (`listpack`)
 //!   anything else       a table member -> score, and a tree by score             (`skiplist`)
+//! ```
 //!
-//! OBJECT ENCODING names the forms after the structures that Redis has in their places. Table
-//! and tree share the bytes of each name. Both are made of parts behind reference counts (see
-//! `table.rs` and `sorted_set/tree.rs`): a clone shares them all, and a later write copies only
-//! what it touches. A sorted set becomes large once and stays so.
+//! OBJECT ENCODING reports the names of the corresponding Redis structures. The table and the tree
+//! share the bytes of each member. Both consist of reference-counted parts (`table.rs`,
+//! `sorted_set/tree.rs`): a clone shares them all, and a write copies only what it touches. A large
+//! sorted set never converts back.
 //!
-//! Scores are never NaN. In a small one -0 becomes 0, as in Redis.
+//! Scores are never NaN. In a small sorted set -0 becomes 0, as in Redis.
 //!
-//! Invariant: table and tree have the same members with the same scores.
-//!
-//! Not known here: operations between sorted sets, and the words of ranges.
+//! Invariant: the table and the tree hold the same members with the same scores.
 
 use std::{convert::Infallible, sync::Arc};
 

@@ -1,19 +1,20 @@
 //! The keyspace: databases of entries, addressed by key.
 //!
-//!   Store -> database -> slot -> table -> entry (key, value, deadline, cut number, access word)
+//! ```text
+//!   Store -> database -> slot -> table -> entry (key, value, deadline, snapshot number, access)
+//! ```
 //!
-//! In cluster mode each slot has a table of its own, so that counting, listing, moving, flushing
-//! and saving one slot never looks at another; elsewhere a database is a single table. Time is an
-//! argument everywhere. What a read or the active cycle finds expired is removed according to the
-//! [`ExpiryRule`], and waits in [`Store::take_expired`] for the shell, which sends the DEL to
-//! replicas before the effect of the command that met it.
+//! In cluster mode each slot has its own table, so counting, listing, migrating, flushing or saving
+//! a slot never touches another. Otherwise a database is a single table. Time is always an
+//! argument.
 //!
-//! Memory is counted as it changes: [`ValueMut`] measures a value before and after.
+//! Expired keys found by a read or by the active cycle are removed according to the [`ExpiryRule`],
+//! and queued for [`Store::take_expired`]. The server propagates their DEL before the effect of the
+//! command that found them. Memory is accounted incrementally: [`ValueMut`] measures a value before
+//! and after a change.
 //!
-//! Invariants: the counters of a database are the sums over its tables; no list or hash without
-//! elements stays in a table once a command is done.
-//!
-//! Not known here: commands, effects, who may run them; where the clock comes from.
+//! Invariants: a database's counters are the sums over its tables; no empty list or hash remains in
+//! a table after a command.
 
 use std::borrow::Cow;
 

@@ -1,21 +1,20 @@
-//! Streams: a log of entries that only grows at its end, and groups of consumers that read it.
+//! The stream type: an append-only log of entries, and the consumer groups that read it.
 //!
+//! ```text
 //!   id of first entry   1-0                5-0                8-2
 //!   node (shared)       [1-0 1-1 x 3-0]    [5-0 5-1 6-0]      [8-2 9-0 ...    appended here
 //!                            |
 //!                            deleted: marked, gone with its node
+//! ```
 //!
-//! Entries lie in nodes of about 4 KiB, each a listpack as Redis has it (`stream/node.rs`), in a
-//! tree by the id of the first entry. An id is found by the last node at or below it and a walk
-//! through that node. Trimming drops nodes from the front; trimming that may be approximate drops
-//! nothing else. A node is behind a reference count: a clone of a stream shares every node, and a
-//! write copies the one node that it touches, which makes a snapshot of a long stream affordable.
+//! Entries are stored in nodes of about 4 KiB, each a Redis listpack (`stream/node.rs`), in a tree
+//! keyed by the first id. A lookup finds the last node at or below the id and walks through it.
+//! Trimming drops nodes from the front; approximate trimming drops only whole nodes. Nodes are
+//! reference-counted: a clone shares them all and a write copies one, which makes snapshots cheap.
 //!
-//! Invariants: every node has an entry that is not deleted; ids grow from node to node; `len`
-//! counts the live entries; `first_id` is the id of the first of them, 0-0 without any; `last_id`
-//! is at or above every id. A stream without entries is a value like any other.
-//!
-//! Not known here: the clock, commands, and what replicas are told.
+//! Invariants: every node has a live entry; ids increase from node to node; `len` counts the live
+//! entries; `first_id` is the first live id, or 0-0 if there is none; `last_id` is at or above
+//! every id. An empty stream is a valid value.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,10 +1,7 @@
-//! Strings: a number, a short text, or a buffer that grows.
+//! The string type: an integer, a short text, or a growable buffer.
 //!
-//! The three forms are what OBJECT ENCODING tells, and clients may see them: `int` for text that
-//! is an integer in the strict syntax, `embstr` up to 44 bytes as long as nobody changes it in
-//! place, `raw` for the rest.
-//!
-//! Not known here: limits on the length of a string; the commands keep them.
+//! OBJECT ENCODING exposes the three forms: `int` for a canonical integer, `embstr` for up to 44
+//! bytes that were never modified in place, and `raw` otherwise. Commands enforce the length limit.
 
 use std::cmp::Ordering;
 use std::ops::Deref;

@@ -1,29 +1,28 @@
-//! A hash table that grows one bucket at a time: linear hashing.
+//! A hash table that grows one bucket at a time (linear hashing), for large collections.
 //!
-//! There is never a rehash pause, and never a second table. With `n` buckets, `L = log2(n)`
-//! rounded down, the buckets below `n - 2^L` have been split and use one hash bit more:
+//! There is no rehash pause and no second table. With `n` buckets and `L = floor(log2(n))`, the
+//! buckets below `n - 2^L` have been split and use one more hash bit:
 //!
+//! ```text
 //!   n = 6, L = 2     bucket   0    1    2   3    4    5
 //!                    suffix  000  001   10  11  100  101      next to split: 2 -> 010 and 110
+//! ```
 //!
-//! So a bucket is a leaf in a binary tree of hash *suffixes*. Read with its bits reversed, a hash
-//! is a point on a line, a bucket is an interval of that line, and a split cuts one interval in
-//! two. A cursor is a point on the line: everything before it has been visited, whatever splits
-//! and merges happened meanwhile. SCAN's guarantee and the cursor of a snapshot rest on this.
+//! A bucket is thus a leaf in a binary tree of hash *suffixes*. With its bits reversed, a hash is a
+//! point on a line, a bucket is an interval, and a split halves an interval. A cursor is a point on
+//! that line: everything before it has been visited, whatever splits and merges happened since.
+//! SCAN's guarantee and snapshot cursors rely on this.
 //!
-//! Buckets live in segments of 64 behind reference counts. The directory grows by one pointer
-//! per segment, and a clone of a table shares all segments until one of both writes to one.
+//! Buckets are stored in reference-counted segments of 64. The directory grows by one pointer per
+//! segment, and a clone shares each segment until either side writes to it.
 //!
-//! An item may have a deadline. Then each segment keeps a lower bound of those in it, so that what
-//! is due is found without a look at everything, and `timed` counts the items that have one.
+//! Items may have deadlines. Each segment keeps a lower bound of its deadlines, so expired items
+//! are found without a full scan. `timed` counts the items that have one.
 //!
-//! Invariants: every item is in the bucket that its hash names; `len` counts the items; `bytes`
-//! is the sum over the segments, their buckets and what the items point to.
+//! Invariants: every item is in the bucket that its hash selects; `len` counts the items; `bytes`
+//! is the sum over the segments, their buckets and the items' heap data.
 //!
-//! This table is for what large values hold; keys have one of their own, `table/keys.rs`, that
-//! grows in the same way.
-//!
-//! Not known here: what an item is, what its hash was made from, and what time it is.
+//! Keys have their own table, `table/keys.rs`, which grows in the same way.
 
 pub(crate) mod keys;
 

@@ -1,10 +1,8 @@
-//! A value: what a key holds.
+//! [`Value`]: what a key holds.
 //!
-//! Cloning a value is cheap where it is large. Large collections are made of nodes and segments
-//! behind reference counts; a clone shares them all, and a later write copies only the node that
-//! it touches. Snapshots and COPY build on this.
-//!
-//! Not known here: keys, expiry, databases.
+//! Cloning a large value is cheap. Large collections consist of reference-counted nodes and
+//! segments: a clone shares them all, and a write copies only the node that it touches. Snapshots
+//! and COPY rely on this.
 
 use crate::{
     hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream, string::StringValue,

@@ -1,5 +1,5 @@
-//! The guarantee of HSCAN, SSCAN and ZSCAN: what is there from the first call to the last is shown
-//! at least once, whatever comes and goes meanwhile, in either encoding.
+//! The guarantee of HSCAN, SSCAN and ZSCAN: an element that is present for the whole scan is
+//! returned at least once, in either encoding, whatever else is added or removed.
 
 use std::collections::BTreeSet;
 

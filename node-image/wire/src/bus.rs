@@ -1,7 +1,6 @@
-//! Packets of the cluster bus, in the wire format of Redis (protocol version 1).
+//! Cluster bus packets, in the Redis wire format (protocol version 1).
 //!
-//! A frame is a header of 2256 bytes and a body that depends on its type; all numbers are
-//! big-endian:
+//! A frame has a 2256-byte header and a body that depends on its type. Numbers are big-endian:
 //!
 //! ```text
 //!      0 "RCmb"           12 type, 14 count      2128 id of the sender's primary (40)
@@ -12,14 +11,13 @@
 //!                         80 slots (2048)        2256 body
 //! ```
 //!
-//! **Our dialect.** Stock Redis 7.0 warns about extensions that it does not know, and others read
-//! some types differently, so what is ours may only go to our own kind. A node of our kind puts
-//! [`MARK`] into the first reserved bytes of *every* header: stock nodes send zeros there and
-//! never look at them. Whoever has seen the mark from a peer may send it the extension
-//! [`extension::HOLDFAST`]. So a MEET tells the kind without any extension.
+//! **Holdfast extensions.** Redis 7.0 warns about unknown extensions, and other servers interpret
+//! some types differently, so ours go only to Holdfast nodes. A Holdfast node puts [`MARK`] in the
+//! first reserved bytes of *every* header. Other servers send zeros there and never read them. A
+//! peer that has shown the mark may be sent [`extension::HOLDFAST`]. A MEET therefore identifies a
+//! Holdfast node without any extension.
 //!
-//! Nothing here allocates by a length that a packet claims, and no bytes make it panic. Not known
-//! here: what a packet changes.
+//! Decoding never allocates based on a declared length, and never panics.
 
 use std::net::IpAddr;
 

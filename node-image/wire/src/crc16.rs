@@ -1,10 +1,8 @@
-//! CRC-16/XMODEM (polynomial 0x1021, start 0), by which the cluster specification maps keys.
+//! CRC-16/XMODEM (polynomial 0x1021, initial value 0), which maps keys to slots.
 //!
-//! Eight bytes are taken at a time: a byte that has `n` more behind it within the eight is looked
-//! up in the table that knows what `n` zero bytes make of it, and the eight finds are joined by
-//! XOR. They do not wait for each other, as those of byte after byte would.
-//!
-//! Not known here: hash tags and the number of slots; see `slot.rs`.
+//! It uses slicing-by-8. A byte followed by `n` more in its group of eight is looked up in the
+//! table for `n` trailing zero bytes, and the eight results are XORed. The lookups are independent,
+//! unlike those of a byte-by-byte loop.
 
 #![allow(
     clippy::indexing_slicing,

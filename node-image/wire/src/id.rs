@@ -1,7 +1,7 @@
-//! Names of nodes, shards, clusters and process lives.
+//! Ids of nodes, shards, clusters and process incarnations.
 //!
-//! All are random bytes that print as lower-case hexadecimal digits. They are separate types, so
-//! that a shard's name is never taken for a node's. Not known here: who draws them.
+//! All are random bytes, printed as lower-case hexadecimal. They are distinct types, so that a
+//! shard id cannot be used as a node id.
 
 use std::cmp::Ordering;
 use std::fmt;

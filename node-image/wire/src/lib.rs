@@ -1,6 +1,6 @@
-//! What goes over the wire, and the small values that everybody names: node ids, slots, slot sets.
+//! Wire formats (RESP and the cluster bus) and shared types: node ids, slots and slot sets.
 //!
-//! No I/O and no clock. Not known here: what a command does, what a packet changes.
+//! No I/O and no clock.
 
 pub mod bus;
 pub mod crc16;

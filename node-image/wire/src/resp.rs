@@ -1,9 +1,8 @@
-//! RESP, the protocol between a client and a node, in both versions.
+//! RESP2 and RESP3, the client protocol.
 //!
-//! Three parts that do not know each other: what a server reads ([`request`]), what it writes
-//! ([`reply`], with [`shared`] for large values), and what a client reads ([`value`]). All of them
-//! work on byte buffers that the caller owns. Not known here: sockets, commands, who is
-//! authenticated.
+//! There are three independent parts: parsing requests ([`request`]), writing replies ([`reply`],
+//! with [`shared`] for large values), and parsing replies ([`value`]). All work on byte buffers
+//! that the caller owns.
 
 pub mod reply;
 pub mod request;

@@ -1,10 +1,9 @@
-//! Hash slots, and sets of them.
+//! Hash slots and slot sets.
 //!
 //! A key's slot is the CRC16 of its hash tag, or of the whole key, modulo 16384. A [`SlotSet`] is
-//! the bitmap that packet headers carry: bit `s % 8` of byte `s / 8`, kept here as 256 words.
+//! the bitmap that packet headers carry (bit `s % 8` of byte `s / 8`), stored as 256 words.
 //!
-//! Invariant: the bitmap has exactly [`SLOTS`] bits, and a [`Slot`] made by this module is below
-//! it. Not known here: who owns a slot.
+//! Invariant: the bitmap has exactly [`SLOTS`] bits, and every [`Slot`] made here is below that.
 
 use std::fmt;
 use std::ops::Range;

@@ -1,9 +1,8 @@
-//! `HOLDFAST STATE`: one consistent look at a node, as the operator reads it.
+//! The reply of `HOLDFAST STATE`: a consistent view of one node, for the operator.
 //!
-//! The node answers with this structure as one JSON bulk string. Every field is a fact of the
-//! node that answered; what it believes about others is in [`PeerState`]. Fields are added with
-//! `#[serde(default)]`, so that an operator and a node one version apart understand each other.
-//! Not known here: who asks, and what is concluded.
+//! The node sends this structure as one JSON bulk string. The fields describe the node itself; its
+//! view of other nodes is in [`PeerState`]. New fields must have `#[serde(default)]`, so that an
+//! operator and a node one version apart remain compatible.
 
 use serde::{Deserialize, Serialize};
 

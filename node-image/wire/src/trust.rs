@@ -1,6 +1,6 @@
-//! Which CAs a node trusts and depends on, as `HOLDFAST STATE` reports them.
+//! The CAs that a node trusts and depends on, as reported by `HOLDFAST STATE`.
 //!
-//! Not known here: certificates, and how a fingerprint is made (`holdfast-pki`).
+//! `holdfast-pki` computes the fingerprints.
 
 use serde::{Deserialize, Serialize};
 

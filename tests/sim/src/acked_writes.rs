@@ -1,16 +1,17 @@
-//! R1: clients append to a list in each sample slot, and what was acknowledged stays.
+//! Checks R1: clients append to a list in each sample slot, and acknowledged writes must survive.
 //!
-//! A list only ever grows at its end, so a copy of it is a number: how many elements it has. What
-//! is acknowledged within the last moments before a primary is lost may be lost with it, for
-//! replication does not wait; but nobody may begin to serve a list of which it held more before:
+//! A list only grows, so its length represents a copy. Replication is asynchronous, so the last
+//! acknowledged writes may be lost with a primary. But no node may start to serve a list that is
+//! shorter than one it held before:
 //!
+//! ```text
 //!   primary  a b c d e   crash, without its data
 //!   replica  a b c d     takes over: e is lost, in the asynchronous window
 //!   primary  -           serves again, empty: a to d are lost as well, and it had held them: R1
+//! ```
 //!
-//! When a successor takes over, the truth is its list, and what others held beyond it no longer
-//! counts. After a take-over by order (TAKEOVER) two sides may write, and nothing is checked.
-//! Not known here: elections.
+//! After a failover the successor's list is authoritative, and longer copies no longer count. After
+//! `CLUSTER FAILOVER TAKEOVER` two sides may accept writes, and nothing is checked.
 
 use crate::host::Host;
 use crate::network::HostId;

@@ -1,18 +1,18 @@
-//! The invariants, checked on what a bystander sees: frames on the wire, texts on disk, and what
-//! clients would be answered.
+//! Checks the safety invariants from outside: on frames, on files and on replies to clients.
 //!
-//! Frames are read here by their place in the published layout, not by the codec under test.
+//! Frames are read by offset in the published layout, not with the codec under test.
 //!
+//! ```text
 //!   byte   12 type   16 currentEpoch   24 configEpoch   40 sender   80 slots   2250 flags
+//! ```
 //!
-//! - C1: a voter votes once per epoch, also across a crash, and no vote leaves before it is
-//!   durable.
-//! - C2: at most one winner per epoch: no two nodes claim slots with one config epoch.
-//! - C3: epochs on disk never go back.
-//! - S3: no two nodes acknowledge writes for one slot; the bound is an argument, 0 with leases.
-//!   For a slot that moves this is one half of M1.
+//! - C1: a voter votes once per epoch, even across a crash, and sends no vote before it is durable.
+//! - C2: at most one winner per epoch: no two nodes claim slots with the same config epoch.
+//! - C3: epochs on disk never decrease.
+//! - S3: no two nodes acknowledge writes for one slot. The allowed overlap is an argument, and is 0
+//!   with leases. For a migrating slot this is half of M1.
 //!
-//! C4 needs the whole world and is checked by `scenario.rs`. Not known here: what a node believes.
+//! C4 needs the whole cluster, and is checked in `scenario.rs`.
 
 use std::collections::BTreeMap;
 

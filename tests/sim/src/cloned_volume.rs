@@ -1,7 +1,7 @@
-//! S3 with a copied volume: a second process that has the id, the slots and the epochs of a living
-//! primary. Nobody may take it for that one, also when the links of the first break for a moment.
+//! Checks S3 with a cloned volume: a second process has the id, slots and epochs of a live primary.
+//! No node may mistake it for the original, even if the original's links break briefly.
 //!
-//! Not known here: copies in a cluster that is parted, where two of three voices may be one node's.
+//! Clones in a partitioned cluster, where one node could hold two of three votes, are not covered.
 
 use crate::host::Host;
 use crate::network::HostId;

@@ -1,4 +1,4 @@
-//! What a run has really exercised, so that a green run of nothing is seen as such.
+//! Counts what a run exercised, so that a run that passes without testing anything is noticed.
 
 use std::collections::BTreeMap;
 use std::fmt;

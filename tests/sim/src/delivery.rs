@@ -1,6 +1,6 @@
-//! Frames on their way: delays, cut ways, connections that break.
+//! Delivers frames, subject to delays, partitions and broken connections.
 //!
-//! Not known here: what a frame says, but for votes, which some hosts do not outlive.
+//! Frames are opaque here, except for votes: a host can be set to crash right after it sends one.
 
 use std::sync::Arc;
 

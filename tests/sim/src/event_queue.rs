@@ -1,12 +1,11 @@
-//! What is due when: in the order of time, and within a millisecond in the order in which it came.
+//! The queue of scheduled events, ordered by time and then by insertion.
 //!
 //! ```text
-//!   soon   [ . a . . b c . . ]     a ring with a place for each of the next milliseconds
-//!   later  { (at, number): d }     the few things beyond it
+//!   soon   [ . a . . b c . . ]     a ring with one slot for each of the next milliseconds
+//!   later  { (at, number): d }     the few events beyond it
 //! ```
 //!
-//! Nearly everything is due within a tenth of a second, a hundred thousand times in a life.
-//! Not known here: what it is.
+//! A run has about 100,000 events, and almost all are due within 100 ms.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,8 @@
-//! What goes wrong, and when.
+//! Plans and injects faults.
 //!
-//! A life draws which classes of faults are on at all (a swarm: a life with crashes alone finds
-//! other things than one with everything), then a plan of at least three faults over the safety
-//! phase. Not known here: what the nodes make of it.
+//! Each run enables a random subset of the fault classes (swarm testing: crashes alone find
+//! different bugs than all faults together). It then plans at least three faults over the safety
+//! phase.
 
 use holdfast_cluster::{ClusterCommand, FailoverKind, RoleChange};
 

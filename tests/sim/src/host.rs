@@ -1,8 +1,8 @@
-//! A host: the shell around one node, with a disk that outlives the process.
+//! A simulated host: the server around one node, with a disk that outlives the process.
 //!
-//! Every host has a clock of its own. The real shell reads the wall clock once, at the start, and
-//! adds the monotonic clock to it; so a clock that is wrong, or was set, is another offset from the
-//! next start on. Not known here: other hosts, the network.
+//! Each host has its own clock. The real server reads the wall clock once at startup and adds the
+//! monotonic clock to it. So a wrong or adjusted clock becomes a different offset at the next
+//! start.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

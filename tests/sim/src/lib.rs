@@ -1,10 +1,9 @@
-//! Whole clusters of the real `cluster` value in virtual time, with seeded faults.
+//! A deterministic simulator: whole clusters run the real protocol in virtual time, with faults.
 //!
-//! One seed is one life: the shape of the cluster, which faults happen when, every delay. A safety
-//! phase breaks things while the invariants are checked after every step; then everything heals
-//! and the cluster must be whole again within a stated bound. A failure names its seed, and the
-//! seed replays it to the letter; docs/simulator.md tells how to read one. Not known here: sockets,
-//! files, keys.
+//! The seed determines a run: the cluster's shape, the faults and every delay. A safety phase
+//! injects faults and checks the invariants after every step. Then the faults stop, and the cluster
+//! must recover within a stated bound. A failure prints its seed, which reproduces it exactly. See
+//! `docs/development/simulator.md`.
 
 pub mod acked_writes;
 pub mod checks;

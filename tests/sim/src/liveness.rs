@@ -1,6 +1,4 @@
-//! What a whole cluster owes: calm when nobody is lost, progress when a minority is.
-//!
-//! Not known here: how it became whole.
+//! The phases after recovery: no needless failover, and progress when a minority is lost.
 
 use holdfast_cluster::{ClusterCommand, FailoverKind, RoleChange};
 

@@ -1,4 +1,4 @@
-//! Runs lives and says what they covered. Not known here: what a life is made of.
+//! The command line: simulates seeds and reports their coverage.
 
 use std::process::ExitCode;
 use std::sync::Mutex;

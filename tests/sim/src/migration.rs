@@ -1,7 +1,7 @@
-//! M1: slots change hands, and at some moment of it the source, the target or both are lost.
+//! Checks M1: slots are migrated, and the source, the target or both fail at a random stage.
 //!
-//! Both sides follow the real rules (`holdfast_cluster::handover`) and give the real orders to the
-//! cluster value. What the shell does between them is done here in the simplest way:
+//! Both sides run the real state machines (`holdfast_cluster::slot_handoff`) and send real commands
+//! to the protocol. The server's part is reduced to a minimum:
 //!
 //! ```text
 //!   source   Leave ─ durable, replicas know ─ closed ─ TAKE ──> target   ClaimSlots
@@ -9,8 +9,8 @@
 //!   its replica, before it stands: AskOutcome
 //! ```
 //!
-//! *Never at both* is checked with every event (`checks.rs`), *never at neither* whenever somebody
-//! begins to serve (`acked_writes.rs`). Not known here: how keys travel.
+//! *Never on both nodes* is checked after every event (`checks.rs`). *Never on neither* is checked
+//! whenever a node starts to serve (`acked_writes.rs`). Key transfer is not simulated.
 
 use std::collections::BTreeMap;
 

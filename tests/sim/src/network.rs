@@ -1,9 +1,9 @@
-//! Connections between hosts as TCP gives them: in order, whole, or not at all.
+//! Connections with TCP semantics: frames arrive in order and whole, or not at all.
 //!
-//! A frame is never lost inside a living connection: a partition holds it back until it heals, or
-//! until the connection breaks and takes what is in flight with it. That is what the bus sees of
-//! packet loss in life. A side that hears of the end may still have received some of it: the sender
-//! cannot know which, and says things twice. Not known here: what a frame says.
+//! An open connection never loses a frame. A partition delays it until the partition heals, or
+//! until the connection breaks and drops everything in flight. This is how the bus experiences
+//! packet loss. The receiver may have got some of those frames. The sender cannot know which, so it
+//! sends duplicates.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

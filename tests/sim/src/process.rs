@@ -1,7 +1,7 @@
-//! Lives and disks: what a crash takes with it, and what a start finds.
+//! Crashes and restarts: what a process loses, and what it finds on disk.
 //!
-//! nodes.conf is replaced whole, so a crash while it is written leaves the old text or the new one:
-//! the new one although nobody was told that it is durable. Not known here: when processes die.
+//! nodes.conf is replaced atomically, so a crash during a write leaves the old text or the new one.
+//! The new one may survive even though it was never reported as durable.
 
 use holdfast_cluster::{Config, Event, Node, Persist, Ticket};
 use holdfast_wire::id::BootId;

@@ -1,8 +1,7 @@
-//! Data as far as the protocol needs it: offsets that rise, copies that follow, writes that some
-//! node would take.
+//! A minimal model of replication: offsets, full syncs, and which nodes would accept a write.
 //!
-//! A replica that reaches its primary first gets a full copy, which takes a while, and then has
-//! the primary's offset after each round. Not known here: keys.
+//! A replica that reaches its primary first gets a full sync, which takes time. After that it has
+//! the primary's offset at the end of each round. There are no keys.
 
 use holdfast_cluster::{
     Access, ClusterCommand, Event, Presence, ReplicationFacts, RoleChange, Route,

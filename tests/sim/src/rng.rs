@@ -1,4 +1,4 @@
-//! All the chance of a life, drawn from its seed. Not known here: what is decided by it.
+//! The source of all randomness in a run, derived from its seed.
 
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64Mcg;

@@ -1,7 +1,5 @@
-//! One seed, one life: form a cluster, break it, let it heal, demand that it is whole, that it is
-//! calm when nothing happens, and that it goes on without a minority.
-//!
-//! Not known here: how a single fault works, how an invariant is seen on the wire.
+//! The scenario of one seed: form a cluster, inject faults, and require that it recovers, that it
+//! stays stable without failures, and that it survives the loss of a minority.
 
 use std::fmt;
 

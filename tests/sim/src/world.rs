@@ -1,8 +1,7 @@
-//! The world: hosts, the network between them, and the queue of what happens next.
+//! The simulated world: the hosts, the network and the event queue.
 //!
-//! One thread, one queue, virtual milliseconds. The world carries out what nodes want
-//! (`Ready`), as the real shell does; frames are on `delivery.rs`, disks and lives in `process.rs`.
-//! Not known here: which faults are planned.
+//! It runs in one thread, in virtual milliseconds, and executes each node's `Ready` as the real
+//! server does. `delivery.rs` handles frames, and `process.rs` handles disks and restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

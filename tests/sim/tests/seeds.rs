@@ -1,4 +1,4 @@
-//! A few lives in each run of the tests; `.ci/run` lives more of them in a release build.
+//! Simulates a few seeds in every test run. CI simulates many more in a release build.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 

@@ -1,6 +1,4 @@
-//! Reads the arguments of a CLUSTER command.
-//!
-//! The texts of errors are Redis 7.0's. Not known here: whether the command may run.
+//! Parses the arguments of a CLUSTER command. The error texts match Redis 7.0.
 
 use std::net::IpAddr;
 

@@ -1,9 +1,8 @@
-//! Every order of messages, deaths, restarts and cut links, step by step.
+//! Explores every order of messages, crashes, restarts and broken links.
 //!
-//! The world is small: one source, one target, one connection that can be cut and opened again,
-//! what each has on disk, and the bus, by which a claim that was told reaches the other side some
-//! time. Restarts forget all but the disk. After each step at most one side serves the slots; when
-//! nothing happens any more, exactly one does, if it lives.
+//! The model has one source, one target, a disk for each, a connection that can break and reopen,
+//! and the bus, which eventually delivers an announced claim. A restart keeps only the disk. After
+//! each step at most one side serves the slots. In a final state exactly one does, if it is alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 

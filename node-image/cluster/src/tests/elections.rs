@@ -1,4 +1,4 @@
-//! Elections, hand-overs and lame primaries: who votes, who wins, what waits for the disk.
+//! Elections, switchovers and primaries that restart without data: votes, winners, durability.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Silence: how fast it is a failure, and when it is none although somebody is late.
+//! The failure detector: silence is detected quickly, and mere lateness is tolerated.
 
 use crate::harness::Net;
 

@@ -1,4 +1,4 @@
-//! Suspicion, failure, forgiveness, and the word of the operator.
+//! Setting and clearing PFAIL and FAIL, and the operator's reports of dead nodes.
 
 use holdfast_wire::bus::{Body, Packet, encode, flags};
 use holdfast_wire::id::BootId;

@@ -1,4 +1,4 @@
-//! Volumes that were kept from a cluster that is gone.
+//! Volumes retained from a deleted cluster.
 
 use holdfast_wire::id::ClusterId;
 use holdfast_wire::state::BootState;

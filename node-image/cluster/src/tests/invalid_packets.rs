@@ -1,4 +1,4 @@
-//! Packets that no honest node sends.
+//! Packets that no correct node sends.
 
 use holdfast_wire::bus::{Body, Gossip, Header, Heartbeat, Packet, encode};
 use holdfast_wire::id::NodeId;

@@ -1,4 +1,4 @@
-//! Who becomes a member, who never does, and how members are found again.
+//! Which nodes may join, and how members are found again after an address change.
 
 use holdfast_wire::bus::{Body, Extensions, Gossip, Heartbeat, decode, encode, flags};
 use holdfast_wire::id::ClusterId;

@@ -1,4 +1,4 @@
-//! Leases: who may acknowledge, and that a successor never may while its predecessor still does.
+//! Write leases: a successor never acknowledges writes while its predecessor still can.
 
 use holdfast_wire::id::NodeId;
 

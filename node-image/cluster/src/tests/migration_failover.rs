@@ -1,4 +1,4 @@
-//! Who takes the place of a primary that died while its slots were changing hands.
+//! Failover of a primary that died while it was transferring slots.
 
 use std::collections::BTreeMap;
 

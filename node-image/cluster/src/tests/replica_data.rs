@@ -1,4 +1,4 @@
-//! What a replica has decides whether it may take over, and before whom: copies, histories, moves.
+//! A replica's data decides whether it may be promoted, and with which rank.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::Slot;

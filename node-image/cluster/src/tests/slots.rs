@@ -1,4 +1,4 @@
-//! Claims, migrations, commands and views.
+//! Slot claims, migrations, CLUSTER commands and views.
 
 use holdfast_wire::bus::{Body, Header, Heartbeat, Packet, encode};
 use holdfast_wire::id::NodeId;

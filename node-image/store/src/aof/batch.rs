@@ -1,8 +1,8 @@
-//! The lines with which our node divides an increment into batches.
+//! The annotations that divide an incremental AOF file into checksummed batches.
 //!
-//! An increment is a part of the effect log, written down a loop turn at a time. A line before each
-//! batch says how long it is, what its sum is and where in the log it ends. To every other reader
-//! of the format the line is an annotation, which begins with `#` and is passed over:
+//! An incremental file is a part of the effect log, written once per event loop turn. A line before
+//! each batch gives its length, its checksum and its end offset in the log. Other readers of the
+//! format skip the line, because it starts with `#`:
 //!
 //! ```text
 //!   #HF 57 1042 9ab1c2d3 i<id> u<second id>:<until> s 51c0ffee
@@ -15,10 +15,10 @@
 //!   *3 $3 SET ...
 //! ```
 //!
-//! In place of `s`, `d<bytes>` says that only so many bytes of the file are durable.
+//! In place of `s`, `d<bytes>` says that only that many bytes of the file are durable. The
+//! replication id appears only when it differs from the previous line's.
 //!
-//! So the bytes of the log can be had back from the file, each at its offset. The id is said only
-//! where it is not that of the line before. Not known here: files, and what damage leads to.
+//! This allows the effect log to be rebuilt from the file, with every byte at its original offset.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! Promises of the manifest and of the commands in an increment.
+//! Tests of the manifest and of the commands in an incremental file.
 
 use super::*;
 use proptest::prelude::*;

@@ -1,9 +1,7 @@
-//! Integers of any width at any bit of a string.
+//! Integers of any width at any bit offset of a string, for BITFIELD.
 //!
-//! A field is read and written through the nine bytes in which 64 bits at an odd place may lie.
-//! What a number that does not fit becomes is the caller's choice ([`Overflow`]).
-//!
-//! Not known here: the words of BITFIELD.
+//! A field is accessed through the nine bytes that an unaligned 64-bit value can span. The caller
+//! chooses what happens when a number does not fit ([`Overflow`]).
 
 /// The width of a field in bits, and whether its highest bit is a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,4 @@
-//! When something in an entry is due: the key itself, or fields of the hash that it holds.
-//!
-//! Not known here: how the active cycle finds its way to the entry.
+//! The earliest deadline in an entry: that of the key, or of a field of its hash.
 
 use super::{Content, Entry, FORM_VALUE, form_of};
 use crate::{hash::Hash, table::NEVER, value::Value};

@@ -1,4 +1,4 @@
-//! What is written into an entry, in the form in which it will lie there.
+//! A value to be written into an entry, already in its stored form.
 
 use super::{FORM_EMBSTR, FORM_INT, FORM_RAW, FORM_VALUE, INLINE_BYTES_MAX};
 use crate::string::{StringValue, TextForm};

@@ -1,4 +1,4 @@
-//! A long string in the place of one of about the same length, without a new allocation.
+//! Overwrites a long string with one of similar length, without a new allocation.
 
 use std::sync::Arc;
 

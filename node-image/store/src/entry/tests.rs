@@ -1,4 +1,4 @@
-//! Entries: every form comes back as it was written, and everything is freed once.
+//! Every form of entry reads back as written, and is freed exactly once.
 
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
-//! Whole numbers of any size, as far as `float.rs` needs them.
+//! Arbitrary-precision integers, with only the operations that `float.rs` needs.
 //!
-//! Limbs of 32 bits, the lowest first, none of them zero at the end.
+//! Limbs have 32 bits, least significant first, with no leading zero limb.
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Big {

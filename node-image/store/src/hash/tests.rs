@@ -1,4 +1,4 @@
-//! Hashes against a plain map, and where they change their form.
+//! Compares hashes with a plain map, and tests their encoding conversions.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,6 @@
-//! A hash as it looks at an instant: fields whose time is over are not there.
+//! A view of a hash at a given time, which hides expired fields.
 //!
-//! HLEN is the exception that Valkey makes, and so do we: it counts what was not taken out yet.
-//!
-//! Not known here: whether this node may take such fields out.
+//! HLEN is the exception, as in Valkey: it counts expired fields that have not been removed yet.
 
 use super::{Hash, Timed};
 use crate::string::Text;

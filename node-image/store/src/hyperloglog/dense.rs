@@ -1,9 +1,9 @@
-//! The dense form: six bits a register, lowest bits first, so that three bytes hold four registers.
+//! The dense form: six bits per register, lowest bits first, so three bytes hold four registers.
 //!
+//! ```text
 //!   byte      0        1        2
 //!   bits  11000000 22221111 33333322      (the digit is the register's)
-//!
-//! Not known here: the header.
+//! ```
 
 use super::{REGISTERS, Registers};
 

@@ -1,10 +1,8 @@
-//! From registers to a cardinality: Ertl's improved estimator.
+//! Estimates the cardinality from the registers with Ertl's improved estimator.
 //!
-//! It needs only how many registers have each value, has no tables and no thresholds, and is the
-//! one that Redis uses, so that both give the same number. See Otmar Ertl, "New cardinality
-//! estimation algorithms for HyperLogLog sketches", arXiv:1702.01284.
-//!
-//! Not known here: where registers lie.
+//! It needs only a histogram of register values, with no tables or thresholds. Redis uses the same
+//! estimator, so both give the same number. See Otmar Ertl, "New cardinality estimation algorithms
+//! for HyperLogLog sketches", arXiv:1702.01284.
 
 use super::{REGISTERS, RUN_BITS};
 

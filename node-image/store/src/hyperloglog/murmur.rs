@@ -1,6 +1,4 @@
-//! MurmurHash64A, by its public definition: the hash that every HyperLogLog of this format uses.
-//!
-//! Its seed is a part of the format. Not known here: what the bits of a hash mean.
+//! MurmurHash64A, the hash function of the HyperLogLog format. The seed is part of the format.
 
 const SEED: u64 = 0xadc8_3b19;
 const M: u64 = 0xc6a4_a793_5bd1_e995;

@@ -1,14 +1,13 @@
-//! The sparse form: runs of equal registers.
+//! The sparse form: run-length encoded registers.
 //!
+//! ```text
 //!   00llllll             1 to 64 registers are zero
 //!   01llllll llllllll    1 to 16384 registers are zero
 //!   1vvvvvll             1 to 4 registers are v, from 1 to 32
+//! ```
 //!
-//! Together the runs cover all registers. Raising a register splits the run in which it lies into
-//! at most three, and then joins neighbours that have become equal, so that the same elements in
-//! the same order give the same bytes as in Redis.
-//!
-//! Not known here: the header, but for where the runs begin.
+//! The runs cover all registers. Raising a register splits its run into at most three, and then
+//! merges equal neighbours. The same elements in the same order give the same bytes as in Redis.
 
 use std::fmt::Write as _;
 

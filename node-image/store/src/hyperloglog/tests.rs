@@ -1,4 +1,4 @@
-//! Promises of the HyperLogLog; equality with Redis' bytes is the conformance dialogues' part.
+//! Tests of HyperLogLog. The conformance tests compare its bytes with those of Redis.
 
 use super::*;
 

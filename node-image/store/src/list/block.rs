@@ -1,13 +1,13 @@
-//! A run of short elements in one block of bytes, open at both ends.
+//! A run of short list elements in one block of bytes, with spare room at both ends.
 //!
+//! ```text
 //!   | room | length, element, length | ... | length, element, length | room |
+//! ```
 //!
-//! The length stands on both sides, mirrored, so that the run can be walked either way. It takes a
-//! byte below 128 and two below 16,384, so an element costs little more than its bytes. Most pushes
-//! move nothing: a block that must grow gets room for a few more elements, and [`Block::trim`] gives
-//! it back once nothing is pushed there any more.
-//!
-//! Not known here: how many elements may share a run.
+//! The length is mirrored on both sides of an element, so the run can be walked in either
+//! direction. It takes one byte below 128 and two below 16,384. Most pushes move nothing: a growing
+//! block reserves room for a few more elements, and [`Block::trim`] releases it once pushes go to
+//! another node.
 
 use std::ops::Range;
 

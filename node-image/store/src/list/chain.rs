@@ -1,12 +1,12 @@
-//! The nodes of a list, in their order.
+//! The sequence of a list's nodes.
 //!
-//!   short   the one node, in the list itself: nothing is followed to reach it but its block
-//!   long    nodes behind reference counts, which a clone shares
+//! ```text
+//!   short   a single node, stored inline: only its block is behind a pointer
+//!   long    reference-counted nodes, which a clone shares
+//! ```
 //!
-//! Most lists are short. A node that a clone should not copy is never kept as the only one in
-//! place, so a clone costs at most [`COPIED_BYTES_MAX`].
-//!
-//! Not known here: elements.
+//! Most lists are short. A large node is never stored inline, so a clone copies at most
+//! [`COPIED_BYTES_MAX`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;

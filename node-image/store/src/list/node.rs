@@ -1,9 +1,11 @@
-//! A node of a list: a run of elements, open or packed.
+//! A list node: a run of elements, plain or compressed.
 //!
-//!   open     a block in which elements are found and changed, see `block.rs`
-//!   packed   the same block by LZF; opened again when asked
+//! ```text
+//!   open     a block whose elements can be read and changed, see `block.rs`
+//!   packed   the same block compressed with LZF, decompressed on demand
+//! ```
 //!
-//! Not known here: which nodes are packed (`list-compress-depth`, in [`super`]).
+//! [`super`] decides which nodes to compress (`list-compress-depth`).
 
 use std::borrow::Cow;
 use std::sync::Arc;

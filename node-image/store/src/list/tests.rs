@@ -1,4 +1,4 @@
-//! Lists against a plain sequence, and what clones share.
+//! Compares lists with a plain sequence, and tests what clones share.
 
 use proptest::prelude::*;
 

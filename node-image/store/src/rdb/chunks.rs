@@ -1,10 +1,9 @@
-//! A value as a row of small pieces, in the order of the format.
+//! Splits a value into small chunks, in RDB order.
 //!
-//! Nobody needs the bytes of a large value as a whole: [`super::Writer::go_on`] takes pieces until
-//! there are enough of them, and goes on once those have been taken away. What stands ahead, such
-//! as the number of a list's nodes, is counted first. The nodes of a list go as they are, like
-//! those of Redis.
-//! Not known here: keys, and how strings are written.
+//! A large value is never serialised as a whole. [`super::Writer::go_on`] takes chunks until its
+//! buffer is full enough, and resumes once the buffer has been drained. Counts that precede the
+//! data, such as a list's number of nodes, are computed first. List nodes keep their boundaries, as
+//! in Redis.
 
 use std::borrow::Cow;
 use std::iter::once;

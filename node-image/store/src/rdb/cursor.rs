@@ -1,8 +1,7 @@
-//! Reads the small pieces of RDB from a slice that may end in the middle of one.
+//! Reads RDB primitives from a slice that may end in the middle of one.
 //!
-//! Every function either advances over a whole piece or says how many bytes are missing at least,
-//! so that a caller does not try again before they are there.
-//! Not known here: types, opcodes, keys.
+//! Each function either consumes a whole primitive or reports the minimum number of missing bytes,
+//! so that the caller does not retry too early.
 
 use super::Problem;
 use crate::lzf;

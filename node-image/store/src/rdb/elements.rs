@@ -1,9 +1,7 @@
-//! Reads values, each in the form that its type says.
+//! Reads RDB values of each type incrementally.
 //!
-//! A collection grows element by element as it will be kept, and a long string piece by piece: a
-//! value of gigabytes is never held twice, is never parsed again because its end was not there yet,
-//! and nothing is left to be done when its last byte has come.
-//! Not known here: keys, and what stands between them.
+//! A collection is built element by element in its final form, and a long string chunk by chunk. A
+//! value of gigabytes is never held twice or parsed twice, and needs no work after its last byte.
 
 use super::cursor::{Cursor, Length, Stop, damaged};
 use super::reader::Version;

@@ -1,12 +1,10 @@
-//! Ziplists and zipmaps: how small lists and hashes lay in snapshots before Redis 7.
+//! Reads ziplists and zipmaps, the encodings of small collections before Redis 7.
 //!
 //! ```text
 //!   ziplist  bytes (u32 LE) | tail (u32 LE) | entries (u16 LE) | entry ... | 0xff
 //!            entry: length of the one before (1 or 5 bytes) | encoding | value
 //!   zipmap   fields (u8) | (length key | length free value free-bytes) ... | 0xff
 //! ```
-//!
-//! Read only. Not known here: what the elements are.
 
 use super::Problem;
 use super::cursor::{Cursor, Stop, damaged};

@@ -1,12 +1,10 @@
-//! DUMP payloads: one value with a footer, as `DUMP` gives and `RESTORE` and `MIGRATE` take it;
-//! or any number of libraries, as `FUNCTION DUMP` gives and `FUNCTION RESTORE` takes them.
+//! The payloads of `DUMP`, `RESTORE` and `MIGRATE` (one value), and of `FUNCTION DUMP` and
+//! `FUNCTION RESTORE` (any number of libraries).
 //!
 //! ```text
 //!   type | value          | version (u16 LE) | crc64 of all before (u64 LE)
 //!   (opcode 245 | source)* | version          | crc64
 //! ```
-//!
-//! Not known here: the key, its expiry, the store's layout of a value, and what a library does.
 
 use super::cursor::{Cursor, Stop};
 use super::elements::{Begun, begin};

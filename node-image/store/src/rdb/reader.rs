@@ -1,8 +1,7 @@
-//! Reads a snapshot from bytes that come in pieces.
+//! A streaming RDB reader.
 //!
-//! [`Reader::feed`] takes bytes as they come, [`Reader::next_item`] gives what is complete. A
-//! string is tried again only when all of it has come.
-//! Not known here: where the bytes come from, which key is due where, how values are formed.
+//! [`Reader::feed`] takes bytes as they arrive, and [`Reader::next_item`] yields complete items. An
+//! incomplete string is retried only once all of it has arrived.
 
 use super::cursor::{Cursor, Stop};
 use super::elements::{Begun, Partial, begin};

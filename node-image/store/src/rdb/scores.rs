@@ -1,4 +1,4 @@
-//! Sorted sets in their four forms: members with scores.
+//! Reads the four RDB encodings of sorted sets.
 //!
 //! ```text
 //!   3   member, score as text behind its length (253 nan, 254 inf, 255 -inf)
@@ -6,7 +6,7 @@
 //!   12  a ziplist, 17 a listpack: member and score in turn, as text or integers
 //! ```
 //!
-//! Not known here: the order of members; the value sorts them again.
+//! The order of members in the file is not trusted: the value sorts them again.
 
 use super::Problem;
 use super::cursor::{Cursor, Stop, damaged};

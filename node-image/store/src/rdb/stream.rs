@@ -1,15 +1,13 @@
-//! Streams in the file format.
+//! The RDB encoding of streams.
 //!
 //! ```text
 //!   nodes (base, listpack)*  length  last id  [first id  greatest deleted id  entries added]
 //!   groups (name, last id, [entries read], pending*, consumers (name, seen, [active], ids*)*)*
 //! ```
 //!
-//! Type 19 is written. Type 15 lacks what stands in brackets but `active`, which came with type
-//! 21. What is told twice is checked: the length against the nodes, and each id that a consumer
-//! has not acknowledged against its group. Redis' own suite looks for some of the words that tell
-//! what is wrong.
-//! Not known here: keys, expiry, and where the bytes come from.
+//! We write type 19. Type 15 lacks the fields in brackets, and `active` exists only from type 21.
+//! Redundant data is cross-checked: the length against the nodes, and each consumer's pending ids
+//! against its group. Redis' test suite matches some of the error texts.
 
 use std::iter::once;
 

@@ -1,4 +1,4 @@
-//! Promises of the snapshot format. Byte strings marked so were made by Redis 7.0.15.
+//! Tests of the RDB format. Byte strings marked as such were produced by Redis 7.0.15.
 
 use super::*;
 use crate::hash::Hash;

@@ -1,10 +1,8 @@
-//! Writes a snapshot entry by entry.
+//! A streaming RDB writer.
 //!
-//! Bytes gather in [`Writer`] until [`Writer::take`]; whoever drives it decides how many entries
-//! make a slice, and takes a large value away piece by piece. Strings that are integers shrink to
-//! five bytes at most, strings and listpacks of 21 bytes to 16 MiB are compressed when that saves
-//! anything.
-//! Not known here: which entries, in which order, and where the bytes go.
+//! Bytes accumulate in [`Writer`] until [`Writer::take`]. The caller decides how many entries to
+//! write per step, and drains a large value chunk by chunk. Integer strings shrink to at most five
+//! bytes. Strings and listpacks from 21 bytes to 16 MiB are compressed if that saves space.
 
 use super::chunks::{Bytes, Chunk, Chunks, kind_of};
 use super::{VERSION_VALKEY, VERSION_WRITTEN, opcode};

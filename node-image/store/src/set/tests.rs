@@ -1,4 +1,4 @@
-//! Sets against a plain set, and where they change their form.
+//! Compares sets with a plain set, and tests their encoding conversions.
 
 use std::collections::BTreeSet;
 

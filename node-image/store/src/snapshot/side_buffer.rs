@@ -1,17 +1,16 @@
-//! What a cut keeps of entries that have changed before it came to them.
+//! The side buffer: old states of entries that changed before the snapshot reached them.
 //!
-//!   small value, or one that has gone     counted whole
-//!   large value that has changed          counted as far as its clone has bytes alone
+//! ```text
+//!   small or removed value      counted in full
+//!   changed large value         counted by the bytes that only its clone holds
+//! ```
 //!
-//! A clone of a large collection shares its nodes with the value in the keyspace, so one HSET into
-//! a hash of gigabytes keeps one node of it apart, not gigabytes. What the value drops later is the
-//! clone's alone, and once the value goes, all of it is. Nodes that further changes copy are not
-//! counted, as little as for clones that have left the cut already. A renamed value counts as one
-//! that has gone.
+//! A clone of a large collection shares its nodes with the live value, so one HSET on a hash of
+//! gigabytes retains one node. What the live value drops later belongs to the clone alone, and so
+//! does everything once the value is removed. Nodes copied by further changes are not counted, nor
+//! are clones that the snapshot has already emitted. A renamed value counts as removed.
 //!
-//! Invariant: `bytes` is the sum of what the entries are counted for.
-//!
-//! Not known here: which entries a cut wants.
+//! Invariant: `bytes` is the sum of the entries' counted sizes.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! Cuts under any writes: each entry of the instant comes exactly once, with its value of then.
+//! Under any writes, a snapshot emits each entry exactly once, with its value at the start.
 
 use std::collections::BTreeMap;
 

@@ -1,17 +1,17 @@
-//! Members in one block of bytes, in the order of their scores and names: a small sorted set.
+//! A small sorted set: members in one block of bytes, ordered by score and name.
 //!
+//! ```text
 //!   | members 4 | width 1 | score, name | score, name | ...
+//! ```
 //!
-//! All scores are as wide as the widest needs to be: 1, 2 or 4 bytes hold a whole number, 8 a
-//! double. So a walk takes one step for a member, whatever its score, and most scores take a byte
-//! or two. A name is a word, see `packed_element.rs`. A wider score widens all; the block never becomes
-//! narrower again. A place is the offset of a member from the block's start.
+//! All scores have the width of the widest: 1, 2 or 4 bytes for integers, 8 for a double. A walk
+//! therefore takes one step per member, and most scores take one or two bytes. A wider score widens
+//! all of them, and the block never narrows again. Names are encoded by `packed_element.rs`. A
+//! position (*place*) is a member's byte offset in the block.
 //!
-//! A member whose score changes moves within the block, which keeps its size.
+//! A member whose score changes moves within the block, without reallocation.
 //!
-//! Invariant: the first four bytes tell how many members follow; an empty block has no bytes.
-//!
-//! Not known here: how many members may be in a block.
+//! Invariant: the first four bytes hold the member count; an empty block has no bytes.
 
 use crate::{
     exact_buf::ExactBuf,

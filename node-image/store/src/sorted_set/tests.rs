@@ -1,4 +1,4 @@
-//! Sorted sets against a plain map, and where they change their form.
+//! Compares sorted sets with a plain map, and tests their encoding conversions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Members in the order of their scores: a B+tree that counts.
+//! An order-statistic B+tree of members, ordered by score and then by name.
 //!
 //! ```text
 //!               [ b:40 | m:64 | t:31 ]             inner: a separator and a count for each child
@@ -6,16 +6,13 @@
 //!   [a .. l: 40]  [m .. s: 64]  [t .. z: 31]       leaf: scores and names in order
 //! ```
 //!
-//! Counts make places cheap: the place of a member, and the member at a place, are one walk down.
-//! Order is by score, and by the bytes of the name among equal scores. Nodes are behind reference
-//! counts: a clone of the tree shares all of them, and a write copies the few on its way down, so
-//! a snapshot of a sorted set of millions copies none of it.
+//! With the counts, finding a member's rank or the member at a rank takes one descent. Nodes are
+//! reference-counted. A clone shares all of them and a write copies the few on its path, so a
+//! snapshot of millions of members copies nothing.
 //!
-//! Invariants: a child's separator is not above the child's entries, and above all entries of the
-//! children to its left; the first child's separator is never looked at; `len` counts entries.
-//! No leaf but the root's is empty. `bytes` is the sum over all nodes.
-//!
-//! Not known here: which score a member has; the member table beside this tree knows it.
+//! Invariants: a child's separator is at most its entries, and above all entries of the children to
+//! its left; the first child's separator is never read; only a root leaf may be empty; `len` counts
+//! the entries; `bytes` is the sum over all nodes.
 
 use std::{cmp::Ordering, sync::Arc};
 

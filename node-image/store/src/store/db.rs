@@ -1,10 +1,9 @@
-//! A database: a table for each slot, or a single one outside of cluster mode.
+//! A database: one table per slot, or a single table outside cluster mode.
 //!
-//! A slot without keys costs a pointer. The counters of a database are the sums over its tables.
-//! Two sets of slots tell where there are keys, and where there are some that expire, so that who
-//! walks in small steps never looks at thousands of empty slots.
+//! An empty slot costs one pointer. Two slot sets record which slots have keys and which have
+//! expiring keys, so incremental scans skip the empty ones. The counters are sums over the tables.
 //!
-//! Not known here: cuts and the expiry rule; whoever changes a table has taken care of both.
+//! Callers that change a table must have handled snapshots and the expiry rule first.
 
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 

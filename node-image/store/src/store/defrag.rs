@@ -1,17 +1,19 @@
-//! Defragmentation: what lies in a thinly used page of the allocator moves, so that the page goes.
+//! Active defragmentation: moves allocations out of sparsely used pages, so that those are freed.
 //!
 //! ```text
 //!   pages   |x . . x . .|. . x . . .|x x x x x x|     first walk: how much of each page is used
 //!           |x x . x . .|           |x x x x x x|     second walk: thin ones are copied from
 //! ```
 //!
-//! The allocator does not tell how full a page is, but addresses do. Of each size as many pages are
-//! *given up* as the others have room for. The allocator would put the copies right into their
-//! gaps, so a gap that it offers there is *plugged* until the page is empty. Moved are
-//! entries, strings and the blocks of small collections; the nodes of large collections are not.
-//! A count that writes have outdated costs a copy too many or too few, and nothing else.
+//! The allocator does not report how full a page is, but addresses reveal it. In each size class,
+//! as many pages are evacuated (*given up*) as the others have room for. The allocator would place
+//! the copies in the gaps of those same pages, so any gap that it offers there is held (*plugged*)
+//! until the page is empty.
 //!
-//! Invariant: nothing changes that a client or a cut can see. Not known here: when it is worth it.
+//! Entries, strings and the blocks of small collections are moved; the nodes of large collections
+//! are not. A count made stale by writes only costs an extra or a missed copy.
+//!
+//! Invariant: nothing changes that a client or a snapshot can see.
 
 use std::collections::BTreeMap;
 use std::mem::MaybeUninit;

@@ -1,22 +1,19 @@
-//! Which key goes when memory is short.
+//! Chooses the keys to evict when memory is short.
 //!
 //! ```text
 //!   hand   db 0, slot 7, bucket 12 ──> next entries ──> ... round all tables, and again
 //!   pool   the best candidates that the hand has passed, at most 16, best last
 //! ```
 //!
-//! The hand goes round all entries and shows a few of them for each key that must go. So in a round
-//! every key is a candidate once, whatever the sizes of the tables, and nothing is ever searched
-//! for: of a cluster's slots only those with keys are looked at, a segment without deadlines is
-//! passed by in one step when only keys with one may go. Keys lie in the order of their hashes, so
-//! neighbours have nothing to do with each other, and a few in a row are as good a sample as a
-//! few from anywhere. What the hand has passed and may be worse than what it will find stays
-//! in the pool, which remembers a key, not its place: the key may have been used, changed or
-//! removed since, and is looked at again before it goes.
+//! A clock hand cycles through all entries and samples a few for each eviction. Every key is a
+//! candidate once per round, whatever the table sizes, and nothing is searched for. Empty slots are
+//! skipped. Under a volatile policy, a segment without deadlines is skipped in one step. Keys are
+//! in hash order, so consecutive keys are as good a sample as random ones.
 //!
-//! When chance decides, the hand passes a random number of entries and takes the next.
+//! Good candidates stay in a pool. The pool stores keys, not positions, and a key is checked again
+//! before eviction, because it may have been used, changed or removed since.
 //!
-//! Not known here: how much must go, and how a DEL reaches replicas.
+//! Under a random policy, the hand skips a random number of entries and takes the next.
 
 use holdfast_wire::slot::Slot;
 

@@ -1,12 +1,9 @@
-//! Finding keys, and fields of hashes, whose time has come.
+//! The active expiry cycle, for keys and hash fields.
 //!
-//! There is no second table of deadlines. Each slot's table and each of its segments knows a
-//! lower bound of the earliest deadline in it; the cycle walks the tables in turn, passes by what
-//! cannot be due, and makes the bounds exact where it looked. It stops when its budget is spent
-//! and goes on from there the next time. A hash knows such bounds of its fields, and counts with
-//! the earliest of them.
-//!
-//! Not known here: how often the cycle runs, and how a DEL reaches replicas.
+//! There is no separate table of deadlines. Each slot's table and each of its segments keeps a
+//! lower bound of its earliest deadline. The cycle walks the tables in turn, skips what cannot be
+//! due, and tightens the bounds where it has looked. It stops when its budget is spent, and resumes
+//! there next time. A hash keeps such bounds for its fields, and reports the earliest.
 
 use super::{ExpiryRule, KeyLocation, Store, db::Db};
 use crate::{entry::Entry, value::Value};

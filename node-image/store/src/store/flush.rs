@@ -1,9 +1,7 @@
-//! Emptying and exchanging whole slots and databases without a pause.
+//! Flushes and swaps whole slots and databases without blocking.
 //!
-//! A flush unhooks whole tables in no time and buries them; the graveyard frees what is buried in
-//! slices, when the shell has time for it. Large single values go the same way.
-//!
-//! Not known here: who asked for it.
+//! A flush detaches whole tables in constant time and queues them for lazy freeing. The server
+//! frees the queue in small steps when it has time. Large single values are freed the same way.
 
 use std::sync::Arc;
 

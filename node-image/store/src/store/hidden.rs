@@ -1,9 +1,7 @@
-//! Keys that are here and belong to somebody else: slots that are coming or going.
+//! Hides the keys of slots that this node holds but does not own, such as those of an import.
 //!
-//! They lie in their tables like all others, so that snapshots, replicas and whoever names them
-//! find them. What is hidden is hidden by whole slots, from those who count and walk.
-//!
-//! Not known here: which slots, and why.
+//! The keys stay in their tables, so snapshots, replication and lookups by name find them. Counts
+//! and scans skip the hidden slots.
 
 use holdfast_wire::slot::{Slot, SlotSet};
 

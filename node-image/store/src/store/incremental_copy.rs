@@ -1,16 +1,16 @@
-//! Large strings that others read, too, copied in slices before they change.
+//! Copies large shared strings in small steps before they are modified.
 //!
-//! A clone of a string shares its bytes: a snapshot has one, and so has a reply whose client reads
-//! slowly. Who changes the string copies it first, and half a gigabyte takes a good part of a
-//! second, in which nobody is served. So a change may wait for that:
+//! A snapshot, or a reply to a slow client, shares the bytes of a string. A write must copy them
+//! first, and copying 512 MB would block all clients for a large part of a second. So the write can
+//! wait for an incremental copy:
 //!
+//! ```text
 //!   must_copy, true ──> copy_on, a slice a turn ──> must_copy, false ──> the change
+//! ```
 //!
-//! Collections need none of this: they are copied a node at a time. What was copied may be changed
-//! until the next slice, although somebody has begun to read it meanwhile: where many read, the
-//! change would never come.
-//!
-//! Not known here: who waits.
+//! Collections do not need this, because they are copied one node at a time. A finished copy may be
+//! modified until the next step even if a new reader has appeared. Otherwise steady reads would
+//! starve the write.
 
 use std::sync::Arc;
 

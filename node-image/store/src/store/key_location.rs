@@ -1,12 +1,11 @@
-//! Where keys belong: slot and hash, worked out once a command instead of at each step of it.
+//! Computes a key's slot and hash once per command instead of at every step.
 //!
 //! ```text
 //!   look_ahead(keys of a pipeline) -> places --attend(key)--> this command's key -> place(key)
 //! ```
-//! What is remembered is only ever a key together with what follows from its bytes and the shape
-//! of the store, so that it can never be out of date; a key that is not remembered is worked out.
 //!
-//! Not known here: whether a key exists.
+//! The cache holds a key together with values derived only from its bytes and the store's shape, so
+//! it cannot become stale. On a miss the values are computed.
 
 use std::cell::Cell;
 

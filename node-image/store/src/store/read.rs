@@ -1,6 +1,4 @@
-//! The shortest ways to what many clients ask for at once.
-//!
-//! Not known here: requests; who asks brings the keys.
+//! Fast paths for the most common pipelined reads.
 
 use super::Store;
 use crate::{

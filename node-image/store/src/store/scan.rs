@@ -1,10 +1,12 @@
-//! Looking at many keys: SCAN, KEYS, a slot's keys, a random key.
+//! Iterates over keys: SCAN, KEYS, the keys of a slot, and a random key.
 //!
-//! A cursor of SCAN is a slot and a place in its table:
+//! A SCAN cursor consists of a slot and a position in its table:
 //!
+//! ```text
 //!   bits 0..14  the slot (cluster mode only)      above  the table's cursor, see `table.rs`
+//! ```
 //!
-//! Not known here: patterns and types; commands filter what they are shown.
+//! The commands filter by pattern and type.
 
 use std::{borrow::Cow, cmp::Ordering};
 

@@ -1,4 +1,4 @@
-//! The keyspace against a plain map: expiry, counters, slots, walks.
+//! Compares the keyspace with a plain map: expiry, counters, slots and scans.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,4 @@
-//! When and how often keys are used: looked at, and brought along from elsewhere.
-//!
-//! Not known here: what the policy of eviction makes of it.
+//! Reads and sets the idle time and access frequency of keys.
 
 use super::Store;
 use crate::access::{Tracking, Usage};

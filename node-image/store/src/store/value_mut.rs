@@ -1,9 +1,7 @@
-//! A value while a command changes it.
+//! A guard for a value while a command modifies it.
 //!
-//! Large values are changed where they stand. A short string lies in its entry, without room to
-//! grow: it is changed as a copy of its own, which goes back when the change is over.
-//!
-//! Not known here: cuts; whoever hands a value out for change has taken care of them.
+//! Large values are modified in place. A short string is stored inline with no room to grow, so it
+//! is modified as a copy and written back afterwards. The caller must have handled snapshots first.
 
 use std::ops::{Deref, DerefMut};
 

@@ -1,16 +1,16 @@
-//! Groups of consumers: who was given which entry and has not yet acknowledged it.
+//! Consumer groups: which entries were delivered to whom and are not yet acknowledged.
 //!
+//! ```text
 //!   group    last id 7-0     pending  1-0 -> ann   2-0 -> bob   7-0 -> ann
 //!   ann      pending  1-0 7-0
 //!   bob      pending  2-0
+//! ```
 //!
-//! Every pending entry stands twice: in the group's map, with its consumer, and in that consumer's.
-//! Both change in the same function here, never one alone.
+//! Every pending entry is recorded twice: in the group's map, with its consumer, and in that
+//! consumer's map. The functions here always update both.
 //!
-//! Groups and consumers are boxed: a node of a map has room for eleven values, and most streams
-//! have one of each.
-//!
-//! Not known here: the entries themselves, which may be gone while they are still pending.
+//! Groups and consumers are boxed, because a map node has room for eleven values and most streams
+//! have one of each. A pending entry may already have been deleted from the stream.
 
 use std::{collections::BTreeMap, sync::Arc};
 

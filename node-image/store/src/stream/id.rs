@@ -1,6 +1,4 @@
-//! Ids of stream entries: milliseconds and a number within them.
-//!
-//! Not known here: what the entries hold.
+//! Stream entry ids: a time in milliseconds and a sequence number.
 
 use std::fmt;
 

@@ -1,17 +1,17 @@
-//! A map from ids to small values, cheap to clone and to change after that.
+//! A copy-on-write map from stream ids to small values.
 //!
+//! ```text
 //!   first id of a chunk   1-0            7-3           9-0
 //!   chunk (shared)        [1-0 2-0 5-1]  [7-3 8-0]     [9-0 9-1 9-2 ...]
+//! ```
 //!
-//! Pending entries of a consumer group may be millions. They lie in sorted chunks behind reference
-//! counts: a clone copies the pointers, a write after that copies the one chunk that it touches.
-//! Ids mostly come in order, so a full last chunk is left full and a new one begun; in the middle
-//! a full chunk is split in half.
+//! A consumer group may have millions of pending entries. They are stored in sorted,
+//! reference-counted chunks: a clone copies the pointers, and a later write copies one chunk. Ids
+//! mostly arrive in order, so a full last chunk stays full and a new one is started. A full chunk
+//! in the middle is split in half.
 //!
 //! Invariants: no chunk is empty; a chunk's key is at or below its first id and above all ids of
-//! the chunk before; `len` counts the ids; `bytes` is the sum over the chunks.
-//!
-//! Not known here: what the values mean.
+//! the previous chunk; `len` counts the ids; `bytes` is the sum over the chunks.
 
 use std::{collections::BTreeMap, sync::Arc};
 

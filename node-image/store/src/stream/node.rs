@@ -1,19 +1,17 @@
-//! A node: a run of entries in the form in which Redis keeps and saves them.
+//! A stream node: a run of entries in the format that Redis uses in memory and in RDB files.
 //!
 //! ```text
 //!   listpack: live | deleted | fields | field ... | 0 |  entry  entry ...
 //!   entry:    flags | ms - base.ms | seq - base.seq | [fields, field ...] value ... | elements
 //! ```
 //!
-//! The base is the id under which the node lies in its stream. An entry with the same fields as
-//! the node's first one names none. Everything behind the first 0 is kept as it is in the listpack;
-//! the head, whose counters change all the time, is put before it when the listpack is asked for.
-//! A deleted entry stays and is only marked, which changes one byte.
+//! The base is the node's key in its stream. An entry with the same fields as the node's first
+//! entry omits their names. Everything after the first 0 is stored in listpack form. The header,
+//! whose counters change often, is prepended when the listpack is requested. Deleting an entry only
+//! sets a flag, which changes one byte.
 //!
-//! Invariants: ids only grow; every byte was encoded by `listpack.rs`, so decoding cannot fail and
-//! where it does all the same, the entries end there.
-//!
-//! Not known here: other nodes, and when a node is full.
+//! Invariants: ids increase; every byte was encoded by `listpack.rs`, so decoding cannot fail. If
+//! it fails anyway, the entries end there.
 
 use super::id::StreamId;
 use crate::heap;

@@ -1,4 +1,4 @@
-//! Streams against a plain model, and nodes against bytes of Redis.
+//! Compares streams with a plain model, and nodes with bytes produced by Redis.
 
 use proptest::prelude::*;
 

@@ -1,26 +1,24 @@
-//! The table of keys: linear hashing, as `table.rs` tells it, over buckets of one cache line.
+//! The key table: linear hashing (see `table.rs`) with buckets of one cache line.
 //!
+//! ```text
 //!   bucket, 64 bytes   | entry | entry | entry | entry | entry | entry | more: pointer, length |
 //!                        8 bytes each: a tag and an address (`entry.rs`)        |
 //!                                                               | entry | entry | ... exactly fits
+//! ```
 //!
-//! A lookup reads one line, compares tags, and follows a pointer only where the tag is right. What
-//! does not fit stands in a second piece of exactly its size, so that a table is full nearly all
-//! the time whatever chance does to its buckets; on average there are [`SPLIT_LOAD`] entries per
-//! bucket. Buckets lie in segments of 64, the last of which grows a quarter at a time: no growth
-//! ever moves more than 4 KiB of buckets. Each segment keeps a lower bound of the earliest
-//! deadline in it. The first segment's place is in the table itself, since most tables of a
-//! cluster's slots have no other.
+//! A lookup reads one cache line, compares tags, and follows a pointer only on a match. Entries
+//! that do not fit go to an exactly sized overflow array, so the table stays nearly full however
+//! the keys are distributed. A bucket holds [`SPLIT_LOAD`] entries on average.
 //!
-//! An entry knows only half of its hash. A split makes the rest anew from the key, so callers
-//! bring the seed.
+//! Buckets are stored in segments of 64. The last segment grows a quarter at a time, so growth
+//! never moves more than 4 KiB of buckets. Each segment keeps a lower bound of its earliest
+//! deadline. The first segment is inline in the table, because most per-slot tables have no other.
 //!
-//! Invariants: an entry is in the bucket that its hash names, once; a bucket has no gap, and
-//! nothing stands in its second piece while the first has room; `len` counts the entries; a
-//! segment's `earliest_ms` is never later than the earliest deadline in it; `bytes` is what the
-//! segments and second pieces take of the heap.
+//! An entry stores only half of its hash. A split recomputes the rest, so callers pass the seed.
 //!
-//! Not known here: cuts, databases, the time.
+//! Invariants: each entry is in the bucket that its hash selects, once; a bucket has no gaps, and
+//! overflows only when it is full; `len` counts the entries; a segment's `earliest_ms` is at most
+//! its earliest deadline; `bytes` is the heap size of the segments and overflow arrays.
 
 mod bucket;
 

@@ -1,4 +1,4 @@
-//! The table while it grows and shrinks: lookups, scans, samples, bounds of deadlines.
+//! Lookups, scans, samples and deadline bounds while the table grows and shrinks.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! Bytes to packets.
+//! Decodes bus packets.
 //!
-//! Every read is bounds-checked; a frame that does not add up exactly, as stock Redis demands it,
-//! is an error. Not known here: whether the sender is believed.
+//! Every read is bounds-checked. As in Redis, a frame whose lengths do not add up exactly is an
+//! error.
 
 use std::net::IpAddr;
 

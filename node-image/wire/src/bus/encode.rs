@@ -1,7 +1,4 @@
-//! Packets to bytes.
-//!
-//! Not known here: who may get which extension; the caller fills in only what the peer
-//! understands.
+//! Encodes bus packets. The caller includes only the extensions that the peer supports.
 
 use std::net::IpAddr;
 

@@ -1,8 +1,8 @@
-//! Extensions of heartbeats: type, length and layout of each.
+//! The types and layouts of heartbeat extensions.
 //!
-//! An extension is a header of 8 bytes (total length, type, two unused bytes), then its content,
-//! padded with zeros to a multiple of 8. Types 4 and above mean different things to different
-//! servers, so none of them is ever sent to a foreign node. Not known here: who may get which.
+//! An extension has an 8-byte header (total length, type, two unused bytes) and content padded with
+//! zeros to a multiple of 8. Types 4 and above differ between servers, so they are sent only to
+//! Holdfast nodes.
 
 use crate::id::{BootId, ClusterId, NodeId, ShardId};
 

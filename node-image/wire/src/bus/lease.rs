@@ -1,16 +1,14 @@
-//! Packets about leases, and signs of life: short ones, of our own dialect alone.
+//! The short packets for write leases and failure detector probes.
 //!
-//! Primaries ask each other several times a second, so these packets leave out the header with its
-//! slots. Only our own kind gets them, and those about leases only who said that it understands
-//! them ([`super::Holdfast::leases`]).
+//! Primaries exchange them several times a second, so they omit the full header with its slot
+//! bitmap. Only Holdfast nodes receive them. Lease packets go only to peers that announced support
+//! ([`super::Holdfast::leases`]).
 //!
 //! ```text
 //!      0 "RCmb"            8 version (1)    14 step            36 asked at, ms
 //!      4 total length     10 unused (2)     16 sender's id     44 config epoch
 //!                         12 type                              52 lease, ms
 //! ```
-//!
-//! Not known here: who may hold a lease, whose silence means what.
 
 use crate::id::NodeId;
 

@@ -1,4 +1,4 @@
-//! Published messages without the long header, as Valkey has them since version 8.1.
+//! Pub/Sub packets without the full header, as in Valkey 8.1 and later.
 //!
 //! ```text
 //!      0 "RCmb"            8 version (1)               16 channel length
@@ -7,11 +7,9 @@
 //!                         14 unused (2)
 //! ```
 //!
-//! A header has 2256 bytes, so that a short message was mostly header. Whoever understands these
-//! frames says so in the headers of its other packets ([`super::flags::LIGHT`]). Nothing in them
-//! names the sender: it is whoever has spoken on the link with a header before.
-//!
-//! Not known here: links.
+//! The full header has 2256 bytes, which dwarfs a short message. A node announces support in the
+//! headers of its other packets ([`super::flags::LIGHT`]). A light packet does not name its sender,
+//! which is the node that last sent a full header on the link.
 
 use super::decode::{DecodeError, Reader, decode_body, read_prefix};
 use super::encode::{encode_body, push_prefix};

@@ -1,15 +1,12 @@
-//! Packets by which a node learns what became of slots that another one was told to take.
+//! The packets that query whether the target of a slot migration has claimed the slots.
 //!
-//! Only our own kind gets them. The answer repeats the question, with the answering node as its
-//! sender.
+//! Only Holdfast nodes receive them. The reply repeats the query, with the replying node as sender.
 //!
 //! ```text
 //!      0 "RCmb"            8 version (1)    14 step            36 number of the question
 //!      4 total length     10 unused (2)     16 sender's id     44 id of the slots' owner
 //!                         12 type                              64 slots (2048)
 //! ```
-//!
-//! Not known here: what a node knows of slots that are on their way.
 
 use crate::id::NodeId;
 use crate::slot::SlotSet;

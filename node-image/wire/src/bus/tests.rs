@@ -1,4 +1,4 @@
-//! Packets read back, stand byte for byte where they must, and never make the decoder panic.
+//! Packets round-trip, have the exact wire layout, and never make the decoder panic.
 
 use proptest::prelude::*;
 

@@ -1,14 +1,12 @@
-//! Writing replies: one buffer, two dialects.
+//! Writes replies in RESP2 or RESP3.
 //!
-//! A command says what it means (a map, a double, nothing) and the buffer writes it as the
-//! client's protocol can express it: RESP2 has no maps, sets, doubles or booleans, so they become
-//! arrays, bulk strings and integers there.
+//! A command states the type (a map, a double, null), and the buffer encodes it for the client's
+//! protocol. In RESP2, maps, sets, doubles and booleans become arrays, bulk strings and integers.
 //!
-//! One command can ask for more than any machine holds (`SRANDMEMBER key -60000000` with a large
-//! member), so a buffer may have a [`Bound`]. It is asked only when the buffer must grow. Whoever
-//! wants more than it allows loses all that was written, and what is written afterwards goes
-//! nowhere: the command runs to its end, and its client is to be ended. Not known here: which
-//! client reads it, and when.
+//! One command can request more than fits in memory (`SRANDMEMBER key -60000000` with a large
+//! member), so a buffer may have a [`Bound`], which is checked only when it must grow. Exceeding it
+//! discards the contents and all later writes. The command still runs to completion, and the caller
+//! must then close the connection.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,14 +1,11 @@
-//! Reading requests as they arrive, a few bytes or a thousand commands at a time.
+//! An incremental request parser, for anything from a few bytes to a thousand commands at a time.
 //!
-//! The caller owns one growing buffer of what a socket gave it. [`Parser::next`] looks at the
-//! bytes behind a cursor and says where the arguments of the next request lie *in that buffer*;
-//! nothing is copied (but for requests typed by hand). A half request costs one look at its new
-//! bytes when more have come: the
-//! parser remembers how many arguments it has found.
+//! The caller owns the input buffer. [`Parser::next`] reads from a cursor and returns the positions
+//! of the next request's arguments *in that buffer*. Only inline commands are copied. The parser
+//! remembers its progress, so a partial request is not parsed again from its start.
 //!
-//! Nothing is allocated from a number that the peer wrote: `*1000000` reserves no million places.
-//! Not known here: what a command does, and whether the peer is authenticated, except through
-//! the limits that the caller passes.
+//! Nothing is allocated based on a declared count: `*1000000` does not reserve a million entries.
+//! The caller passes stricter limits for unauthenticated clients.
 
 mod ahead;
 

@@ -1,7 +1,6 @@
-//! Bytes that somebody else has, too: large values go out without a copy.
+//! Reference-counted bytes, which let a reply send a large value without copying it.
 //!
-//! Whoever changes a value that is shared copies it first, so a reply has the bytes of when it was
-//! written. Not known here: who else has them.
+//! A shared value is copied before it is modified, so a reply keeps the bytes that it was given.
 
 use std::fmt;
 use std::ops::{Deref, Range};

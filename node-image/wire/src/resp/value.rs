@@ -1,11 +1,9 @@
-//! Reading replies, for those who are clients themselves: replication, migration, tests.
+//! Parses replies, for code that acts as a client: replication, migration and tests.
 //!
-//! [`Parser::next`] takes the whole buffer of what has come and gives the first reply in it with
-//! the number of bytes that it used. Lengths that the other side writes allocate nothing; how deep
-//! replies may be nested is bounded, so that no reply can exhaust the stack. A reply that is not
-//! complete is read again from its start when more has come: replies to our own requests are
-//! small, and large ones are mostly one bulk string, whose length is known at once.
-//! Not known here: requests, sockets.
+//! [`Parser::next`] returns the first reply in a buffer and the number of bytes that it used.
+//! Declared lengths allocate nothing, and nesting is limited, so no reply can exhaust the stack. An
+//! incomplete reply is parsed again from its start. That is cheap, because replies to our requests
+//! are small, or mostly one bulk string whose length is known at once.
 
 use super::request::{LINE_BYTES_MAX, ProtocolError};
 

@@ -1,4 +1,4 @@
-//! The invariants of the tree, for tests.
+//! Checks the tree's invariants, for tests.
 
 use super::{Entry, INNER_MAX, LEAF_MAX, Node, Tree};
 

@@ -1,4 +1,4 @@
-//! Eviction: who goes first, and that everybody's turn comes.
+//! Eviction order, and that every key eventually becomes a candidate.
 
 use std::collections::BTreeSet;
 

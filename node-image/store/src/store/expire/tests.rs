@@ -1,4 +1,4 @@
-//! Fields of hashes that expire, found without a table of their own.
+//! The active cycle finds expired hash fields.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! A bucket of the table of keys: one cache line, and a second piece for what does not fit.
-//!
-//! Not known here: which bucket a key belongs to.
+//! A bucket of the key table: one cache line, plus an overflow array.
 
 use crate::entry::{Content, Entry, allocated};
 

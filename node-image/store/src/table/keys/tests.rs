@@ -1,4 +1,4 @@
-//! The table of keys against a plain map: lookups, splits, merges, scans, bounds, bytes.
+//! Compares the key table with a plain map: lookups, splits, merges, scans, bounds and sizes.
 
 use std::collections::BTreeSet;
 

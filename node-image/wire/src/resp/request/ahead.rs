@@ -1,10 +1,7 @@
-//! Whole requests that stand one behind the other, read in one go.
+//! The fast path that parses a pipeline of complete requests in one pass.
 //!
-//! This is the quick reader, for what clients of today send: a multibulk request that is here to
-//! its last byte. Whatever it does not take (a half request, a line typed by hand, a mistake) it
-//! leaves untouched for [`super::Parser`], which knows the whole protocol and its errors.
-//!
-//! Not known here: whether a request that was read ahead may still run when its turn comes.
+//! It accepts only complete multibulk requests. Anything else (a partial request, an inline
+//! command, an error) is left untouched for [`super::Parser`], which implements the whole protocol.
 
 use std::ops::Range;
 

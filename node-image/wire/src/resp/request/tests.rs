@@ -1,4 +1,4 @@
-//! Promises of the request reader.
+//! Tests of the request parser.
 
 use proptest::prelude::*;
 
