@@ -12,7 +12,6 @@
 //! Not known here: why a step was planned, and what its failure means.
 
 pub mod effect;
-mod events;
 mod kube;
 mod nodes;
 
@@ -23,16 +22,18 @@ use ::kube::ResourceExt;
 use futures::stream::{self, StreamExt};
 
 use crate::api::{Carried, RedisClusterStatus};
-use crate::controller::LeaseError;
-use crate::link::LinkError;
-use crate::metrics::{ClusterLabels, EffectLabels};
 use crate::observe::Seen;
-use crate::observe::watch::ClusterKey;
 use crate::plan::{Plan, Step};
 use crate::report::{Outcome, Report};
-use crate::world::World;
+use crate::runtime::World;
+use crate::runtime::cache::ClusterKey;
+use crate::runtime::lease::LeaseError;
+use crate::runtime::link::LinkError;
+use crate::runtime::metrics::{ClusterLabels, EffectLabels};
 use effect::Effect;
-pub use events::Events;
+
+#[doc(hidden)]
+pub use crate::compat::act::*;
 
 /// Why an effect did not happen, or may not have happened.
 #[derive(Debug, thiserror::Error)]

@@ -6,11 +6,13 @@ pub mod conditions;
 mod crd;
 pub mod quantity;
 mod rules;
+mod secrets;
 mod spec;
 mod status;
 
 pub use crd::{crd, crd_yaml};
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};
+pub use secrets::SecretPurpose;
 pub use spec::*;
 pub use status::*;
 

@@ -9,11 +9,10 @@ mod allocator;
 mod check;
 mod clusters;
 mod connections;
-mod lease;
+pub mod reconcile;
 
 pub use check::{CheckError, check};
 pub use connections::client;
-pub use lease::{Leadership, LeaseError, LeaseSettings, acquire};
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,12 +22,16 @@ use kube::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::act::Events;
-use crate::link::Links;
-use crate::metrics::{Metrics, http};
-use crate::observe::watch::{FirstLists, Shelves, start};
+use crate::runtime::World;
+use crate::runtime::cache::{FirstLists, Shelves, start};
+use crate::runtime::events::Events;
+use crate::runtime::lease;
+use crate::runtime::link::Links;
+use crate::runtime::metrics::{Metrics, http};
 use crate::validate::Defaults;
-use crate::world::World;
+
+#[doc(hidden)]
+pub use crate::compat::controller::*;
 
 /// What an operator without a pod's name calls itself.
 const CONTROLLER: &str = "holdfast";
@@ -53,7 +56,7 @@ pub struct Options {
     /// What objects may leave out.
     pub defaults: Defaults,
     /// By which Lease one operator leads.
-    pub lease: LeaseSettings,
+    pub lease: lease::LeaseSettings,
     /// Whether Node objects and their Leases may be read.
     pub node_access: bool,
     /// Where metrics are served; `None`: nowhere.
@@ -128,7 +131,7 @@ pub async fn run(
     Ok(())
 }
 
-async fn give_back(leadership: &Leadership) {
+async fn give_back(leadership: &lease::Leadership) {
     match tokio::time::timeout(RELEASE_DEADLINE, leadership.release()).await {
         Ok(Ok(())) => tracing::info!("The Lease was given back."),
         Ok(Err(e)) => tracing::warn!(error = %e, "The Lease could not be given back."),
@@ -141,7 +144,7 @@ async fn lead(
     client: &Client,
     options: &Options,
     metrics: &Arc<Metrics>,
-    leadership: &Arc<Leadership>,
+    leadership: &Arc<lease::Leadership>,
 ) {
     let shelves = Arc::new(Shelves::default());
     let (wake, woken) = mpsc::unbounded_channel();

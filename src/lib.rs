@@ -1,19 +1,27 @@
-//! The operator: it makes Redis Clusters out of `RedisCluster` objects, and keeps them whole.
+//! The Holdfast operator: it runs Redis Clusters that are described by `RedisCluster` objects.
 //!
-//! The stages in reading order, each of which knows only the ones above it:
+//! One reconcile of a cluster has five stages: observe, validate, plan, act and report. The modules
+//! are listed in reading order. Each imports only from those above it, which `tests/tidy` enforces.
 //!
-//! - [`api`] what users write and read: the object, its schema, its rules, its status;
-//! - [`validate`] from an object that may be wrong to a [`validate::ValidatedCluster`];
-//! - [`observed`] what was seen of the world, facts only, with their age;
-//! - [`resources`] what Kubernetes objects a cluster consists of;
-//! - [`plan`] what to do next, as data;
-//! - [`report`] what to tell the user: status, conditions, events.
+//! | Module | Job | Feature |
+//! |---|---|---|
+//! | [`api`] | the `RedisCluster` object: spec, status, schema and rules | |
+//! | [`validate`] | stage 2: checks a spec and fills in defaults | |
+//! | [`resources`] | renders the Kubernetes objects of a cluster | |
+//! | [`facts`] | the observed state of a cluster, as plain data | |
+//! | [`plan`] | stage 3: decides the next steps from the spec and the facts | |
+//! | [`report`] | stage 5: computes status, conditions and events | |
+//! | `runtime` | watch caches, node connections, leader election, metrics, logging | `client` |
+//! | `observe` | stage 1: collects the facts from Kubernetes and the nodes | `client` |
+//! | `act` | stage 4: carries out the steps, and writes the report | `client` |
+//! | `controller` | calls the stages, and decides when to reconcile | `client` |
+//! | `plugin` | `kubectl holdfast` | `client` |
+//! | `local` | `holdfast local`: an embedded Kubernetes for trials and tests | `local` |
 //!
-//! All of these are pure: no client, no clock, no async runtime. What touches the world is behind
-//! the feature `client`, and the embedded Kubernetes of `holdfast local` behind `local`.
+//! The modules that need no feature are pure: they use no client, no clock and no async runtime.
 
 pub mod api;
-pub mod observed;
+pub mod facts;
 pub mod plan;
 pub mod report;
 pub mod resources;
@@ -23,21 +31,16 @@ pub mod validate;
 pub mod act;
 #[cfg(feature = "client")]
 pub mod controller;
-#[cfg(feature = "client")]
-pub mod link;
 #[cfg(feature = "local")]
 pub mod local;
-#[cfg(feature = "client")]
-pub mod log;
-#[cfg(feature = "client")]
-pub mod metrics;
 #[cfg(feature = "client")]
 pub mod observe;
 #[cfg(feature = "client")]
 pub mod plugin;
 #[cfg(feature = "client")]
-pub mod reconcile;
-#[cfg(feature = "client")]
-pub mod terminal;
-#[cfg(feature = "client")]
-pub mod world;
+pub mod runtime;
+
+mod compat;
+
+#[doc(hidden)]
+pub use compat::root::*;

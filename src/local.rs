@@ -11,6 +11,7 @@
 //! clients are led by address. Not known here: how clusters are kept.
 
 pub mod api;
+pub mod bootstrap;
 pub mod http;
 pub mod kubeconfig;
 pub mod kubelet;
@@ -18,7 +19,6 @@ pub mod logs;
 pub mod manifest;
 pub mod progress;
 pub mod stateful_set;
-pub mod world;
 
 use std::fs::{self, File};
 use std::io;
@@ -35,9 +35,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::controller::{self, ControllerError, LeaseSettings, Namespaces, Options};
-use crate::terminal::Printer;
+use crate::controller::{self, ControllerError, Namespaces, Options};
+use crate::runtime::lease::LeaseSettings;
+use crate::runtime::terminal::Printer;
 use crate::validate::Defaults;
+
+#[doc(hidden)]
+pub use crate::compat::local::*;
 
 /// Tells a child who its parent is; see [`die_with_parent`].
 pub const PARENT_VARIABLE: &str = "HOLDFAST_LOCAL_PARENT";
@@ -308,19 +312,19 @@ impl Kubernetes {
 fn open_store(folder: &Folder) -> Result<holdfast_api_store::ApiStore, LocalError> {
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).map_err(|e| LocalError::Credentials(e.to_string()))?;
-    let mut store = world::empty_store(u64::from_le_bytes(seed));
+    let mut store = bootstrap::empty_store(u64::from_le_bytes(seed));
     let file = folder.path.join("api.json");
     match fs::read(&file) {
         Ok(saved) => {
             let saved = serde_json::from_slice(&saved)
                 .map_err(|e| at(&file)(io::Error::new(io::ErrorKind::InvalidData, e)))?;
             store.restore(&saved, now_ms());
-            world::forget_lives(&mut store, now_ms())?;
+            bootstrap::forget_lives(&mut store, now_ms())?;
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => return Err(at(&file)(e)),
     }
-    world::furnish(&mut store, now_ms())?;
+    bootstrap::furnish(&mut store, now_ms())?;
     Ok(store)
 }
 

@@ -7,9 +7,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use holdfast::controller::{self, LeaseSettings, Namespaces, Options};
-use holdfast::log::{self, LogFormat};
-use holdfast::terminal::exit_code;
+use holdfast::controller::{self, Namespaces, Options};
+use holdfast::runtime::lease::LeaseSettings;
+use holdfast::runtime::logging::{self, LogFormat};
+use holdfast::runtime::terminal::exit_code;
 use holdfast::validate::Defaults;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -120,7 +121,7 @@ fn block_on(work: impl Future<Output = Result<(), String>>) -> Result<(), String
 }
 
 async fn connect(args: RunArgs) -> Result<(kube::Client, Options), String> {
-    log::start(args.log_format, &args.log_level)?;
+    logging::start(args.log_format, &args.log_level)?;
     let config = kube::Config::infer().await.map_err(kube::Error::InferConfig);
     let client = config
         .and_then(controller::client)

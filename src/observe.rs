@@ -2,23 +2,20 @@
 //!
 //! Objects come from the watches' copy (`watch.rs`), Secrets and Kubernetes nodes by name
 //! (`kube.rs`), the nodes' own views by asking all of them at once (`nodes.rs`). What must outlive
-//! a pass, such as since when a node is silent, is in [`Memory`] (`memory.rs`); an operator that
+//! a pass, such as since when a node is silent, is in [`Memory`] (`history.rs`); an operator that
 //! starts anew starts with an empty one, so it may only ever make the operator slower, not bolder.
 //!
 //! Not known here: the wish, and what any fact means.
 
 mod add_ons;
-pub(crate) mod kept;
+mod history;
 mod kube;
-mod memory;
 mod nodes;
 mod obstacles;
 mod ownership;
-mod reading;
 mod references;
-pub mod watch;
 
-pub use memory::Memory;
+pub use history::Memory;
 pub use nodes::endpoint;
 pub use ownership::check_names;
 
@@ -26,11 +23,14 @@ use std::sync::Arc;
 
 use ::kube::ResourceExt;
 
-use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey};
-use crate::observed::{NodeView, Observed, PodFact};
-use crate::resources::{Kind, SecretPurpose, users_name};
-use crate::world::{World, now_ms};
-use watch::ClusterKey;
+use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey, SecretPurpose};
+use crate::facts::{NodeView, Observed, PodFact};
+use crate::resources::{Kind, users_name};
+use crate::runtime::cache::ClusterKey;
+use crate::runtime::{World, now_ms};
+
+#[doc(hidden)]
+pub use crate::compat::observe::*;
 
 /// For so long after a node has fallen silent a failover may be under way.
 const HURRY_MS: u64 = 5000;

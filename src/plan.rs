@@ -11,9 +11,9 @@ mod context;
 mod deletion;
 mod external;
 mod failover;
-mod fate;
 mod fence;
 mod join;
+mod liveness;
 pub(crate) mod memory;
 mod objects;
 mod open_slots;
@@ -24,10 +24,10 @@ mod scale;
 mod slots;
 mod spread;
 mod step;
+mod switchover;
 pub(crate) mod topology;
 mod volumes;
 mod waiting;
-mod wished_primary;
 
 pub use step::{Address, FailoverMode, Proof, SlotRepair, Step};
 pub use waiting::{Waiting, WaitingFor};
@@ -39,7 +39,7 @@ pub(crate) use step::slots_text;
 
 use context::Context;
 
-use crate::observed::Observed;
+use crate::facts::Observed;
 use crate::validate::ValidatedCluster;
 
 /// What to do, and what to wait for.
@@ -103,7 +103,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
         rollout::rollout(&context, !memory.stops_switchovers, &mut plan);
     }
     fence::fence(&context, &mut plan);
-    wished_primary::wished_primary(&context, &mut plan);
+    switchover::wished_primary(&context, &mut plan);
     spread::spread(&context, &mut plan);
     external::tell_addresses(&context, &mut plan);
     presence::nudge_slow_starts(&context, &mut plan);

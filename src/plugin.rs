@@ -4,14 +4,14 @@
 //! of the object: the operator carries it out, and this program shows how far it is.
 //! Not known here: how an order is carried out.
 
-mod door;
+mod cli;
+mod connection;
 mod forecast;
 mod logs;
-mod orders;
-mod prompt;
+mod operations;
 mod status;
 mod table;
-mod views;
+mod verify;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ use kube::{Api, Client, Config, ResourceExt};
 use serde::Deserialize;
 
 use crate::api::{LABEL_CLUSTER, RebalancePolicy, RedisCluster, RedisClusterSpec};
-use crate::terminal::exit_code;
+use crate::runtime::terminal::exit_code;
 
 /// Looks after the RedisClusters of a Kubernetes.
 #[derive(Parser)]
@@ -170,7 +170,7 @@ enum Command {
         #[arg(long, conflicts_with = "name", value_name = "HOST:PORT")]
         address: Option<String>,
         #[command(flatten)]
-        door: door::Wish,
+        door: connection::Wish,
     },
 }
 
@@ -297,8 +297,8 @@ pub fn main() -> ExitCode {
 
 async fn run(cli: Cli) -> Result<(), PluginError> {
     if let Command::Verify { address: Some(address), door, .. } = &cli.command {
-        let views = views::of_address(address, door).await?;
-        return views::tell(&views, cli.place.output == Output::Json);
+        let views = verify::of_address(address, door).await?;
+        return verify::tell(&views, cli.place.output == Output::Json);
     }
     let session = Session::open(&cli.place).await?;
     match cli.command {
@@ -316,12 +316,16 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             Ok(())
         }
         Command::Failover { name, pod, wait } => {
-            orders::failover(&session, &name, &pod, wait.patience()).await
+            operations::failover(&session, &name, &pod, wait.patience()).await
         }
-        Command::Restart { name, wait } => orders::restart(&session, &name, wait.patience()).await,
-        Command::Approve { name, wait } => orders::approve(&session, &name, wait.patience()).await,
-        Command::Fence { name, pod } => orders::fence(&session, &name, &pod, true).await,
-        Command::Unfence { name, pod } => orders::fence(&session, &name, &pod, false).await,
+        Command::Restart { name, wait } => {
+            operations::restart(&session, &name, wait.patience()).await
+        }
+        Command::Approve { name, wait } => {
+            operations::approve(&session, &name, wait.patience()).await
+        }
+        Command::Fence { name, pod } => operations::fence(&session, &name, &pod, true).await,
+        Command::Unfence { name, pod } => operations::fence(&session, &name, &pod, false).await,
         Command::Rebalance { name, dry_run: true, .. } => {
             let cluster = session.cluster(&name).await?;
             let mut next = cluster.spec.clone();
@@ -331,18 +335,18 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             Ok(())
         }
         Command::Rebalance { name, wait, .. } => {
-            orders::rebalance(&session, &name, wait.patience()).await
+            operations::rebalance(&session, &name, wait.patience()).await
         }
         Command::Logs { name, wish } => logs::show(&session, &name, &wish).await,
         Command::Cli { name, pod, words } => {
-            prompt::open(&session, &name, pod.as_deref(), &words).await
+            cli::open(&session, &name, pod.as_deref(), &words).await
         }
-        Command::Pause { name } => orders::pause(&session, &name, true).await,
-        Command::Resume { name } => orders::pause(&session, &name, false).await,
+        Command::Pause { name } => operations::pause(&session, &name, true).await,
+        Command::Resume { name } => operations::pause(&session, &name, false).await,
         Command::Verify { name, .. } => {
             let cluster = session.cluster(&name.unwrap_or_default()).await?;
-            let views = views::of_cluster(&session, &cluster).await?;
-            views::tell(&views, session.output == Output::Json)
+            let views = verify::of_cluster(&session, &cluster).await?;
+            verify::tell(&views, session.output == Output::Json)
         }
     }
 }

@@ -26,7 +26,7 @@ use crate::api::{
     Endpoints, LABEL_CLUSTER, LABEL_ROLE, RedisCluster, RedisClusterStatus, ReplicaStatus,
     SecretKey, ShardStatus, SlotCounts,
 };
-use crate::observed::Observed;
+use crate::facts::Observed;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, memory, slots_text};
 use crate::resources::{CLIENT_PORT, TLS_PORT, revision};

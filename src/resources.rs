@@ -22,12 +22,12 @@ mod users;
 pub(crate) use config_map::{backlog_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
-pub use object::{Kind, Object, SecretPurpose, is_within};
+pub use object::{Kind, Object, is_within};
 pub use pod::{GRACE_SECONDS, revision};
 pub use secret::secret;
 pub use service::nodes_name;
 pub use stateful_set::stateful_set;
-pub use users::{users, users_name, users_text};
+pub use users::{PasswordDigest, users, users_name, users_text};
 
 use std::collections::BTreeMap;
 
@@ -36,6 +36,9 @@ use serde_json::{Value, json};
 
 use crate::api::{DeletionPolicy, LABEL_CLUSTER, LABEL_SHARD};
 use crate::validate::ValidatedCluster;
+
+#[doc(hidden)]
+pub use crate::compat::resources::*;
 
 /// Version of these templates. A cluster remembers by which version its pods were made; a change
 /// that would restart pods needs a new version beside the old one.

@@ -15,9 +15,8 @@ use crate::api::{
     ANNOTATION_REBALANCE, ANNOTATION_RESTART, Carried, DataLossPolicy, DeletionPolicy, External,
     Failback, Image, IpFamily, Persistence, PodMonitor, PodTemplate, PrimaryUpdate, PullPolicy,
     QuorumLoss, RebalancePolicy, RedisCluster, RedisClusterSpec, Resources, Scheduling, SecretKey,
-    Storage, Tls, Update, User, violated_rules,
+    SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
-use crate::resources::SecretPurpose;
 
 mod options;
 mod pod_template;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
-use crate::api::{Carried, FINALIZER, RedisCluster, RedisClusterStatus};
+use crate::api::{Carried, FINALIZER, RedisCluster, RedisClusterStatus, SecretPurpose};
 use crate::plan::{Address, FailoverMode, SlotRepair, Step};
 use crate::report::EventNote;
-use crate::resources::{EXTERNAL_PORT, Kind, Object, SecretPurpose};
+use crate::resources::{EXTERNAL_PORT, Kind, Object};
 
 /// One request.
 #[derive(Debug, Clone, PartialEq)]

@@ -19,13 +19,13 @@ use tokio::time::timeout;
 
 use super::effect::Deleted;
 use super::{ActError, Effect};
-use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster};
+use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, SecretPurpose};
 use crate::observe::Seen;
-use crate::observe::kept::Shelved;
-use crate::observe::watch::{ClusterKey, Shelf};
-use crate::resources::{Kind, Object, SecretPurpose, owners, ownership_patch, secret};
+use crate::resources::{Kind, Object, owners, ownership_patch, secret};
+use crate::runtime::World;
+use crate::runtime::cache::entry::Shelved;
+use crate::runtime::cache::{ClusterKey, Shelf};
 use crate::validate::validate;
-use crate::world::World;
 
 /// Longest wait for one answer of the API server.
 const API_DEADLINE: Duration = Duration::from_secs(5);

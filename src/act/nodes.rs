@@ -4,9 +4,9 @@
 
 use super::effect::Order;
 use super::{ActError, Effect};
-use crate::link::LinkError;
 use crate::observe::{Seen, endpoint};
-use crate::world::World;
+use crate::runtime::World;
+use crate::runtime::link::LinkError;
 
 pub(super) async fn order(world: &World, seen: &Seen, order: &Order) -> Result<(), ActError> {
     let what = || Effect::Order(order.clone()).in_prose();

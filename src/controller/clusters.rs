@@ -27,13 +27,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::act::Told;
-use crate::metrics::{ClusterLabels, ConditionLabels};
+use crate::controller::reconcile::{Pass, ReconcileError, reconcile};
 use crate::observe::Memory;
-use crate::observe::watch::{ClusterKey, FirstLists};
 use crate::plan::Plan;
-use crate::reconcile::{Pass, ReconcileError, reconcile};
+use crate::runtime::cache::{ClusterKey, FirstLists};
+use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
+use crate::runtime::{World, now_ms};
 use crate::validate::fnv64;
-use crate::world::{World, now_ms};
 
 /// Time to the next look while something has just changed.
 const SOON: Duration = Duration::from_millis(200);

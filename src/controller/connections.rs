@@ -19,7 +19,7 @@ use kube::client::Body;
 use kube::{Client, Config};
 use tokio::time::{Instant, timeout};
 
-use crate::observe::watch::WATCH_SECONDS;
+use crate::runtime::cache::WATCH_SECONDS;
 
 /// The longest that a response may send nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 3);

@@ -1,10 +1,10 @@
 //! The HTTP skin of the embedded API: TLS on loopback, a bearer token, one task a connection.
 //!
-//! Requests are read by `route.rs`, answered by `answer.rs`, and watches are streamed by
+//! Requests are read by `route.rs`, answered by `respond.rs`, and watches are streamed by
 //! `stream.rs`. Not known here: what objects mean.
 
-mod answer;
 mod media;
+mod respond;
 mod route;
 mod stream;
 
@@ -62,7 +62,7 @@ async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, door:
     };
     let service = service_fn(move |request: Request<Incoming>| {
         let door = Arc::clone(&door);
-        async move { Ok::<Response<Body>, Infallible>(answer::answer(&door, request).await) }
+        async move { Ok::<Response<Body>, Infallible>(respond::answer(&door, request).await) }
     });
     let served = hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)

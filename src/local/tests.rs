@@ -323,8 +323,8 @@ async fn nobody_gets_in_without_the_token() {
 
 #[test]
 fn a_manifest_is_applied_document_by_document_and_refused_with_its_name() {
-    let mut store = world::empty_store(1);
-    world::furnish(&mut store, 0).unwrap();
+    let mut store = bootstrap::empty_store(1);
+    bootstrap::furnish(&mut store, 0).unwrap();
     let api = Api::new(store);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("m.yaml");

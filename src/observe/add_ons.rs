@@ -12,11 +12,11 @@ use tokio::time::timeout;
 
 use super::kube::{BRIEF_DEADLINE, fact};
 use super::ownership::is_own;
-use super::watch::ClusterKey;
 use crate::api::RedisCluster;
-use crate::observed::ObjectFact;
+use crate::facts::ObjectFact;
 use crate::resources::{Kind, nodes_name};
-use crate::world::World;
+use crate::runtime::World;
+use crate::runtime::cache::ClusterKey;
 
 const AGE_MAX: Duration = Duration::from_mins(1);
 

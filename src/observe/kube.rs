@@ -17,21 +17,21 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::kept::Shelved;
 use super::ownership::is_own;
-use super::watch::{ClusterKey, Shelves};
 use super::{Memory, ObserveError};
-use crate::api::quantity;
 use crate::api::{
     ANNOTATION_APPLIED, ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ROLE, LABEL_SHARD, LABEL_ZONE,
     RedisCluster,
 };
-use crate::observed::{
+use crate::api::{SecretPurpose, quantity};
+use crate::facts::{
     ContainerFact, EndedContainer, MachineFact, MemoryResources, NodeView, ObjectFact, Observed,
     OomKill, PodFact, StatefulSetFact, VolumeFact,
 };
-use crate::resources::{AGAINST_PRUNING, Kind, SecretPurpose, claim_name, pod_name};
-use crate::world::World;
+use crate::resources::{AGAINST_PRUNING, Kind, claim_name, pod_name};
+use crate::runtime::World;
+use crate::runtime::cache::entry::Shelved;
+use crate::runtime::cache::{ClusterKey, Shelves};
 
 /// Name of the node's container in its pod.
 const CONTAINER: &str = "node";

@@ -14,11 +14,11 @@ use futures::future::join_all;
 use holdfast_wire::state::NodeState;
 use redis::Value;
 
-use super::memory::{LateAnswers, Memory};
-use super::watch::ClusterKey;
-use crate::link::{Endpoint, LinkError, Links};
-use crate::observed::{NodeView, PodFact};
-use crate::world::World;
+use super::history::{LateAnswers, Memory};
+use crate::facts::{NodeView, PodFact};
+use crate::runtime::World;
+use crate::runtime::cache::ClusterKey;
+use crate::runtime::link::{Endpoint, LinkError, Links};
 
 /// Control port of every pod.
 const CONTROL_PORT: u16 = 16380;

@@ -13,11 +13,11 @@ use ::kube::api::ListParams;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::api::events::v1::Event;
 
-use super::kept::version_of;
 use super::kube::{BRIEF_DEADLINE, within};
-use super::watch::ClusterKey;
-use crate::observed::{Observed, Obstacle, ObstacleKind, PodFact};
-use crate::world::World;
+use crate::facts::{Observed, Obstacle, ObstacleKind, PodFact};
+use crate::runtime::World;
+use crate::runtime::cache::ClusterKey;
+use crate::runtime::cache::entry::version_of;
 
 /// Every pod is briefly missing, unscheduled or starting.
 const STUCK_AFTER: Duration = Duration::from_secs(8);

@@ -11,10 +11,10 @@ use futures::stream::{self, StreamExt};
 use super::kube::{SECRET_DEADLINE, within};
 use super::{ObserveError, Seen};
 use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
-use crate::observed::{Observed, TakenName};
+use crate::facts::{Observed, TakenName};
 use crate::plan::{Plan, Step};
 use crate::resources::{Kind, is_child_name};
-use crate::world::World;
+use crate::runtime::World;
 
 const LOOKUPS_AT_ONCE: usize = 8;
 

@@ -16,12 +16,12 @@ use k8s_openapi::api::core::v1::Secret;
 
 use self::certificate::Bundle;
 use super::kube::{SECRET_DEADLINE, secret_fact, within};
-use super::watch::ClusterKey;
 use super::{Memory, ObserveError};
 use crate::api::{RedisCluster, RedisClusterSpec, SecretKey};
-use crate::observed::{CertificateFact, Observed, PasswordDigest, PodFact};
-use crate::resources::users_name;
-use crate::world::World;
+use crate::facts::{CertificateFact, Observed, PodFact};
+use crate::resources::{PasswordDigest, users_name};
+use crate::runtime::World;
+use crate::runtime::cache::ClusterKey;
 
 /// Time after which a Secret is read again.
 const AGE_MAX: Duration = Duration::from_mins(1);

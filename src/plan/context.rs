@@ -8,7 +8,7 @@ use super::step::Step;
 use super::topology::{Member, Topology, shards_to_keep};
 use super::waiting::WaitingFor;
 use crate::api::Carried;
-use crate::observed::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
+use crate::facts::{NodeView, Observed, PodFact, StatefulSetFact, VolumeFact};
 use crate::resources::{TEMPLATE_VERSION, revision};
 use crate::validate::ValidatedCluster;
 

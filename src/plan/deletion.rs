@@ -9,7 +9,7 @@ use super::objects::needs_finalizer;
 use super::step::Step;
 use super::waiting::WaitingFor;
 use crate::api::DeletionPolicy;
-use crate::observed::{ObjectFact, Observed};
+use crate::facts::{ObjectFact, Observed};
 use crate::resources::Kind;
 use crate::validate::ValidatedCluster;
 

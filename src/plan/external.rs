@@ -11,7 +11,7 @@ use super::step::Step;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::{External, ExternalKind};
-use crate::observed::PodFact;
+use crate::facts::PodFact;
 use crate::resources::{EXTERNAL_PORT, Kind, external_name};
 
 pub(super) fn tell_addresses(context: &Context<'_>, plan: &mut Plan) {

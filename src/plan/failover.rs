@@ -11,9 +11,9 @@
 //!     shards: with a *proof* of death the best replica takes over (`FAILOVER TAKEOVER`).
 //!
 //! One order at a time: each changes epochs, and the next one is planned on what it made.
-//! Not known here: how sure a death is (`fate.rs`).
+//! Not known here: how sure a death is (`liveness.rs`).
 
-use super::fate::{Fate, fate_of, replaced};
+use super::liveness::{Fate, fate_of, replaced};
 use super::step::{FailoverMode, Proof, Step};
 use super::topology::{Heard, Member, Topology};
 use super::waiting::WaitingFor;

@@ -9,9 +9,9 @@
 
 use super::rollout::heir;
 use super::step::{FailoverMode, Step};
+use super::switchover::is_busy;
 use super::topology::Member;
 use super::waiting::WaitingFor;
-use super::wished_primary::is_busy;
 use super::{Context, Plan};
 use crate::api::ANNOTATION_FENCED;
 use crate::resources::parse_pod_name;

@@ -11,7 +11,7 @@ use super::step::Step;
 use super::topology::{Heard, Member, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
-use crate::observed::NodeView;
+use crate::facts::NodeView;
 use crate::resources::shard_name;
 
 /// Above this many missing acquaintances only a star around the first node and a ring are made;

@@ -19,7 +19,7 @@ use holdfast_wire::state::{BootState, NodeState};
 
 use crate::api::ANNOTATION_EVICT;
 use crate::api::quantity::{self, in_mebibytes};
-use crate::observed::{MemoryResources, Observed, PodFact};
+use crate::facts::{MemoryResources, Observed, PodFact};
 use crate::resources::{Kind, backlog_in, max_memory_in, revision, revision_in};
 use crate::validate::{AUTO_PERCENT, SAFE_PERCENT, ValidatedCluster, percent_of};
 

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use super::replicas::pods_wished;
 use super::step::Step;
 use super::{Context, Plan, deletion, volumes};
-use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretKey};
-use crate::observed::{CertificateFact, ObjectFact, TakenName};
+use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretKey, SecretPurpose};
+use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
-    Kind, Object, SecretPurpose, foundations, is_within, lacks_tls, pod_of_external, stateful_set,
-    users, users_name, users_text,
+    Kind, Object, foundations, is_within, lacks_tls, pod_of_external, stateful_set, users,
+    users_name, users_text,
 };
 use crate::validate::ValidatedCluster;
 

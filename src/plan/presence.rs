@@ -8,7 +8,7 @@ use holdfast_wire::state::{BootState, NodeState};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, Step};
 use crate::api::Carried;
-use crate::observed::{NodeView, PodFact};
+use crate::facts::{NodeView, PodFact};
 use crate::resources::pod_name;
 
 /// After this long, looking every fraction of a second does not help any more.

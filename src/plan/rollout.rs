@@ -16,7 +16,7 @@ use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
 use super::{Context, Plan, open_slots};
 use crate::api::{ANNOTATION_APPROVED, NoReplica};
-use crate::observed::{CertificateFact, PodFact};
+use crate::facts::{CertificateFact, PodFact};
 use crate::resources::shard_name;
 
 const OUTDATED: &str = "its revision is outdated";

@@ -13,7 +13,7 @@ use super::step::Step;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::RetentionPolicy;
-use crate::observed::{PodFact, StatefulSetFact, VolumeFact};
+use crate::facts::{PodFact, StatefulSetFact, VolumeFact};
 
 pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
     for set in &context.observed.stateful_sets {

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! It happens only when nothing else is to be done, one at a time, and each hand-over brings the
-//! end nearer. Where a person chose the primary (`wished_primary.rs`), it stays.
+//! end nearer. Where a person chose the primary (`switchover.rs`), it stays.
 //! Where pods run in three zones or more, all this is said of zones.
 //! Not known here: why a pod runs where it does.
 

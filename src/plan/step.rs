@@ -9,8 +9,8 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 use serde::Serialize;
 
-use crate::api::Carried;
-use crate::resources::{Object, SecretPurpose};
+use crate::api::{Carried, SecretPurpose};
+use crate::resources::Object;
 
 /// Where to find a node, and who must be met there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -19,7 +19,7 @@ use holdfast_wire::slot::SlotSet;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
 
 use super::step::Address;
-use crate::observed::{Observed, PodFact};
+use crate::facts::{Observed, PodFact};
 use crate::resources::parse_pod_name;
 
 /// A node that answered.
@@ -212,7 +212,7 @@ fn parse_id(text: &str) -> Option<NodeId> {
 }
 
 fn member(pod: &PodFact) -> Option<Member<'_>> {
-    let crate::observed::NodeView::Answered { state, for_ms } = &pod.view else { return None };
+    let crate::facts::NodeView::Answered { state, for_ms } = &pod.view else { return None };
     let id = parse_id(&state.node_id)?;
     let peers = state.peers.iter().filter_map(|peer| Some((parse_id(&peer.node_id)?, peer)));
     let is_replica = state.role == NodeRole::Replica;

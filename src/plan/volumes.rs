@@ -8,7 +8,7 @@ use super::step::Step;
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::quantity::{self, Amount, text_of};
-use crate::observed::StatefulSetFact;
+use crate::facts::StatefulSetFact;
 use crate::validate::ValidatedCluster;
 
 /// Asks for more where a claim is too small.

@@ -9,7 +9,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, PeerState};
 
-use crate::observed::Observed;
+use crate::facts::Observed;
 use crate::plan::topology::{Member, Topology};
 use crate::resources::pod_name;
 use crate::validate::ValidatedCluster;

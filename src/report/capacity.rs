@@ -6,7 +6,7 @@ use holdfast_wire::state::VolumeState;
 
 use super::conditions::{Facts, Judgement, no};
 use crate::api::quantity::in_mebibytes;
-use crate::observed::ObstacleKind;
+use crate::facts::ObstacleKind;
 use crate::plan::topology::{Member, Topology};
 use crate::validate::SAFE_PERCENT;
 

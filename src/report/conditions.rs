@@ -12,7 +12,7 @@ use super::agreement::first_difference;
 use super::capacity::disk_fault;
 use super::incidents::History;
 use crate::api::conditions::ConditionType;
-use crate::observed::{CertificateFact, Observed};
+use crate::facts::{CertificateFact, Observed};
 use crate::plan::memory::Settings;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, Waiting, WaitingFor};

@@ -5,7 +5,7 @@
 use super::Outcome;
 use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
-use crate::observed::Observed;
+use crate::facts::Observed;
 use crate::plan::{FailoverMode, Step, slots_text};
 
 /// One event.

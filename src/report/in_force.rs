@@ -8,7 +8,7 @@ use holdfast_wire::state::CertificateState;
 
 use super::conditions::Facts;
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
-use crate::observed::CertificateFact;
+use crate::facts::CertificateFact;
 use crate::resources::users_text;
 
 /// As the schema says.

@@ -18,7 +18,7 @@ use super::{Outcome, date};
 use crate::api::{
     ANNOTATION_ACKNOWLEDGED, Incident, Incidents, LastServed, RedisCluster, RedisClusterStatus,
 };
-use crate::observed::Observed;
+use crate::facts::Observed;
 use crate::plan::topology::{Leader, Topology};
 use crate::plan::{Step, slots_text};
 

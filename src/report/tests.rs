@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::api::Carried;
-use crate::observed::{
+use crate::facts::{
     CertificateFact, ContainerFact, MemoryResources, NodeView, PodFact, StatefulSetFact,
 };
 use crate::plan::{Waiting, WaitingFor};

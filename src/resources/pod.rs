@@ -11,10 +11,12 @@ use serde_json::{Value, json};
 
 use super::object::hash;
 use super::{
-    ADMIN_PORT, BUS_PORT, CONTROL_PORT, SecretPurpose, client_ports, common_labels, config_map,
-    selector_labels, service, service_account, stateful_set, users, with_shard,
+    ADMIN_PORT, BUS_PORT, CONTROL_PORT, client_ports, common_labels, config_map, selector_labels,
+    service, service_account, stateful_set, users, with_shard,
 };
-use crate::api::{ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ZONE, PullPolicy, Sidecar, Spreading};
+use crate::api::{
+    ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ZONE, PullPolicy, SecretPurpose, Sidecar, Spreading,
+};
 use crate::validate::ValidatedCluster;
 
 /// How long a pod that is deleted has to hand over and end, before the kubelet kills it.

@@ -4,8 +4,8 @@
 
 use serde_json::json;
 
-use super::{Kind, Object, SecretPurpose, common_labels, metadata};
-use crate::api::ANNOTATION_APPLIED;
+use super::{Kind, Object, common_labels, metadata};
+use crate::api::{ANNOTATION_APPLIED, SecretPurpose};
 use crate::validate::ValidatedCluster;
 
 /// The Secret of this purpose with this password. It is created once and never applied again.

@@ -11,8 +11,11 @@ use serde_json::json;
 use super::object::hash;
 use super::{Kind, Object, common_labels, metadata};
 use crate::api::SecretKey;
-use crate::observed::PasswordDigest;
 use crate::validate::ValidatedCluster;
+
+/// SHA-256 of a password, 64 hexadecimal digits, as the engine's users have it. A password that
+/// ends in a line break has two, separated by a space: without the line break, then with it.
+pub type PasswordDigest = String;
 
 /// Its key.
 pub(super) const KEY: &str = "users.acl";

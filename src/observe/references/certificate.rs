@@ -12,9 +12,9 @@ use holdfast_pki::{Chain, Defect, RootCertStore, UnixTime, roots_from_pem};
 use k8s_openapi::ByteString;
 
 use crate::api::{RedisClusterSpec, Tls};
-use crate::observe::watch::ClusterKey;
-use crate::observed::{CertificateFact, Observed};
+use crate::facts::{CertificateFact, Observed};
 use crate::resources::{nodes_name, pod_name};
+use crate::runtime::cache::ClusterKey;
 
 /// Tolerance for a certificate that was just issued by a machine whose clock is ahead.
 const CLOCK_SKEW: Duration = Duration::from_secs(5);

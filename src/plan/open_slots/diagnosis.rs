@@ -16,7 +16,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet};
 use holdfast_wire::state::{NodeRole, OpenSlots, SlotMark};
 
-use crate::observed::misattributed;
+use crate::facts::misattributed;
 use crate::plan::step::SlotRepair;
 use crate::plan::topology::{Member, Topology};
 

@@ -1,18 +1,18 @@
 //! The operator's own program against the embedded API: many clusters, a large one, an API server
-//! that fails, two leaders, an object made anew. Each commit tries a small size; `tests/operator/exhaustive` the
-//! whole.
+//! that fails, two leaders, an object made anew. Each commit tries a small size;
+//! `tests/operator/exhaustive` the whole.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
-mod by_hand;
 mod failing_api;
+mod fake_nodes;
 mod foreign_objects;
-mod made_anew;
+mod manual_reshard;
 mod operator;
+mod recreated;
 mod secrets;
 mod silent_api;
 mod sizes;
-mod stand_ins;
 mod two_leaders;
 
 use std::sync::Arc;

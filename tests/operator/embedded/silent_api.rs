@@ -14,8 +14,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
+use crate::fake_nodes::StandIns;
 use crate::operator::{Operator, Relay};
-use crate::stand_ins::StandIns;
 use crate::{all, is_all_asked_for, until_ready, wish};
 
 #[derive(Default)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::sleep;
 
+use crate::fake_nodes::StandIns;
 use crate::operator::{Operator, shipped};
-use crate::stand_ins::StandIns;
 use crate::{is_all_asked_for, until_ready, wish};
 
 #[tokio::test(flavor = "multi_thread")]

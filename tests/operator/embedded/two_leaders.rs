@@ -9,12 +9,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use holdfast::controller::{Leadership, LeaseSettings, acquire};
+use holdfast::runtime::lease::{Leadership, LeaseSettings, acquire};
 use holdfast_wire::state::NodeState;
 use redis::Connection;
 use tokio::process::{Child, Command};
 
-use crate::stand_ins::StandIns;
+use crate::fake_nodes::StandIns;
 use crate::{HOLDFAST, PATIENCE, is_all_asked_for};
 use Step::{Acquire, Fence, Look, Order};
 

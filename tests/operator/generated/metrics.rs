@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use holdfast::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics};
+use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics};
 use holdfast_node::admin::{Facts, metrics_text};
 use holdfast_wire::state::{NodeRole, VolumeState};
 

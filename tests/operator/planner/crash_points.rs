@@ -16,8 +16,8 @@ mod scenarios;
 
 use holdfast_wire::slot::SLOTS;
 
-use crate::dice::Dice;
 use crate::is_all_asked_for;
+use crate::random::Dice;
 use operator::{Operator, Trouble};
 use scenarios::{SCENARIOS, Scenario};
 

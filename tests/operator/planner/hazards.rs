@@ -1,14 +1,14 @@
 //! What the plan and the status make of losses, full volumes, stuck pods and foreign objects.
 
 use holdfast::api::{LastServed, RedisClusterStatus};
-use holdfast::observed::*;
+use holdfast::facts::*;
 use holdfast::plan::{Plan, Step, plan};
 use holdfast::report::{EventNote, Outcome, report};
 use holdfast::resources::{AGAINST_PRUNING, Kind, max_memory_in};
 use holdfast_wire::state::{NodeState, VolumeState};
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::model::World;
 
 /// A cluster with the status and the Warning events that its operator has written.
 struct Watched {

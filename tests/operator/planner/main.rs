@@ -3,15 +3,15 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
 mod crash_points;
-mod dice;
 mod hazards;
+mod model;
 #[cfg(feature = "local")]
 mod mutation;
 mod properties;
+mod random;
 mod reshards;
 mod script;
 mod status;
-mod world;
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ fn is_all_asked_for() -> bool {
 
 #[test]
 fn every_scenario_is_planned_as_its_file_says() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/operator/planner");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/operator/planner/scenarios");
     let mut scenarios = 0;
     let mut paths: Vec<PathBuf> =
         std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();

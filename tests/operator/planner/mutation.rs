@@ -8,7 +8,7 @@
 //! 3. after bad wishes a good one heals without a hand;
 //! 4. what is admitted converges, or names the field or the person that it waits for.
 
-use holdfast::local::world::{empty_store, furnish};
+use holdfast::local::bootstrap::{empty_store, furnish};
 use holdfast::plan::{Plan, WaitingFor};
 use holdfast::resources::{Kind, is_within};
 use holdfast_api_store::{ApiStore, Context, DeleteOptions, Target, TypeId};
@@ -16,14 +16,15 @@ use holdfast_edits::{Field, beginnings, fields};
 use holdfast_wire::slot::SLOTS;
 use serde_json::{Value, json};
 
-use crate::dice::Dice;
 use crate::is_all_asked_for;
+use crate::model::World;
+use crate::random::Dice;
 use crate::script::{plan_of, say};
-use crate::world::World;
 
 const LOOKS_MAX: usize = 400;
 
-/// The model's gossip is cubic. Larger wishes are planned for once, and lived in `tests/operator/embedded`.
+/// The model's gossip is cubic. Larger specs are planned once here, and run in
+/// `tests/operator/embedded`.
 const SHARDS_MAX: u16 = 8;
 
 /// A field of the wish, and where a pod has it.

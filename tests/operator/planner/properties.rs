@@ -7,8 +7,8 @@ use holdfast::plan::{Plan, Step};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
+use crate::model::World;
 use crate::script::{plan_of, say, show};
-use crate::world::World;
 
 /// One thing that happens between two looks of the operator.
 #[derive(Clone, Debug)]

@@ -1,13 +1,13 @@
 //! Whatever a person does to a slot, and whatever happens meanwhile, it ends up with its key.
 
-use holdfast::observed::IrregularSlots;
+use holdfast::facts::IrregularSlots;
 use holdfast_wire::slot::SLOTS;
 use serde_json::json;
 
-use crate::dice::Dice;
 use crate::is_all_asked_for;
+use crate::model::World;
+use crate::random::Dice;
 use crate::script::{plan_of, say};
-use crate::world::World;
 
 /// A reshard of slot 16000 as redis-cli does it. The slot's shard is the one that a scale-in takes.
 const RESHARD: [&str; 7] = [

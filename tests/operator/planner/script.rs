@@ -12,7 +12,7 @@ use holdfast::resources::{Kind, max_memory_in};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
-use crate::world::World;
+use crate::model::World;
 
 /// Runs a script and gives it back with its outputs.
 pub(crate) fn run(text: &str) -> String {

@@ -1,12 +1,12 @@
 //! What the status says over the course of a job.
 
 use holdfast::api::{Operation, RedisClusterStatus};
-use holdfast::observed::NodeView;
+use holdfast::facts::NodeView;
 use holdfast::plan::{Step, plan};
 use holdfast::report::{Outcome, report};
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::model::World;
 
 /// Every status on the way to this wish.
 fn statuses(world: &mut World, spec: Value) -> Vec<RedisClusterStatus> {

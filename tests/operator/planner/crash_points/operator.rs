@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use holdfast::api::{Carried, RedisClusterStatus};
-use holdfast::observed::{NodeView, Observed};
+use holdfast::facts::{NodeView, Observed};
 use holdfast::plan::{Step, plan};
 use holdfast::report::{Outcome, report};
 
 use super::scenarios::Scenario;
+use crate::model::World;
 use crate::script::{plan_of, say};
-use crate::world::World;
 
 /// What happens at an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::operator::Operator;
-use crate::world::World;
+use crate::model::World;
 
 /// Something that happens to the world, and the number of the look before which it does.
 type Happening = (usize, fn(&mut World));

@@ -9,4 +9,5 @@ mod form;
 mod imports;
 mod layers;
 mod licences;
+mod operator_stages;
 mod sources;

@@ -4,12 +4,12 @@
 //! the next pass comes (`controller/clusters.rs`).
 
 use crate::act::{self, ActError, Told};
-use crate::observe::watch::ClusterKey;
 use crate::observe::{self, Memory, ObserveError};
 use crate::plan::{Plan, plan, rescue};
 use crate::report::{report, report_invalid};
+use crate::runtime::World;
+use crate::runtime::cache::ClusterKey;
 use crate::validate::sift;
-use crate::world::World;
 
 /// Why a pass ended early. What was done until then stays; the next pass goes on from there.
 #[derive(Debug, thiserror::Error)]

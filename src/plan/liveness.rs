@@ -21,7 +21,7 @@ use holdfast_wire::id::NodeId;
 
 use super::step::Proof;
 use super::topology::{Heard, Topology};
-use crate::observed::{EndedContainer, NodeView, Observed, PodFact};
+use crate::facts::{EndedContainer, NodeView, Observed, PodFact};
 use crate::resources::GRACE_SECONDS;
 
 /// The grace period of the pods, after which the kubelet kills.

@@ -16,8 +16,11 @@ use holdfast_wire::state::{CertificateState, NodeState};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Carried, LastServed, SecretKey};
-use crate::resources::Kind;
+use crate::resources::{self, Kind};
 pub use irregular::IrregularSlots;
+
+#[doc(hidden)]
+pub use crate::compat::facts::*;
 pub(crate) use irregular::misattributed;
 
 /// One pass over the world.
@@ -52,7 +55,7 @@ pub struct Observed {
     pub objects: Vec<ObjectFact>,
     /// Passwords that the object refers to or was given: a digest of each, never the password
     /// itself. What is not there is missing.
-    pub passwords: BTreeMap<SecretKey, PasswordDigest>,
+    pub passwords: BTreeMap<SecretKey, resources::PasswordDigest>,
     /// The certificate that the object refers to.
     pub certificate: Option<CertificateFact>,
     /// Kubernetes nodes by name, as far as they were asked for; see [`MachineFact`].
@@ -107,10 +110,6 @@ pub enum ObstacleKind {
     /// A container does not start, or keeps ending.
     ContainerNotRunning,
 }
-
-/// SHA-256 of a password, 64 hexadecimal digits, as the engine's users have it. A password that
-/// ends in a line break has two, separated by a space: without the line break, then with it.
-pub type PasswordDigest = String;
 
 /// What is known of a certificate in a Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast::api::{ANNOTATION_OPTIONS, SecretKey, quantity};
-use holdfast::observed::*;
+use holdfast::facts::*;
 use holdfast::resources::{AGAINST_PRUNING, Kind};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{

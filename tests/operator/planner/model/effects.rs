@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
+use holdfast::api::SecretPurpose;
 use holdfast::plan::{Address, FailoverMode, Proof, Step};
-use holdfast::resources::{Kind, Object, SecretPurpose, owners, ownership_patch, secret};
+use holdfast::resources::{Kind, Object, owners, ownership_patch, secret};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 use serde_json::{Value, json};

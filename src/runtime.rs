@@ -2,17 +2,25 @@
 //!
 //! Not known here: what is looked at, and what is done.
 
+pub mod cache;
+pub mod events;
+pub mod lease;
+pub mod link;
+pub mod logging;
+pub mod metrics;
+pub mod terminal;
+
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kube::Client;
 
-use crate::act::Events;
-use crate::controller::Leadership;
-use crate::link::Links;
-use crate::metrics::Metrics;
-use crate::observe::watch::{ClusterKey, Shelves};
 use crate::validate::Defaults;
+use cache::{ClusterKey, Shelves};
+use events::Events;
+use lease::Leadership;
+use link::Links;
+use metrics::Metrics;
 
 /// Everything that the operator reaches the world through.
 pub struct World {

@@ -23,6 +23,9 @@ use kube::{Api, Client, ResourceExt};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::controller::lease";
+
 /// Annotation of the Lease with the holder's fencing token.
 const ANNOTATION_TOKEN: &str = "holdfast.dev/fencing-token";
 
@@ -133,12 +136,20 @@ pub async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
             }
             Ok(Ok(Attempt::HeldBy(holder))) => {
                 if holder != holder_told {
-                    tracing::info!(holder, "Another operator leads; this one stands by.");
+                    tracing::info!(
+                        target: LOG, holder,
+                        "Another operator leads; this one stands by."
+                    );
                     holder_told = holder;
                 }
             }
-            Ok(Err(e)) => tracing::warn!(error = %e, "The Lease could not be taken."),
-            Err(_) => tracing::warn!("The API server did not answer about the Lease in time."),
+            Ok(Err(e)) => tracing::warn!(target: LOG, error = %e, "The Lease could not be taken."),
+            Err(_) => {
+                tracing::warn!(
+                    target: LOG,
+                    "The API server did not answer about the Lease in time."
+                );
+            }
         }
         tokio::time::sleep(settings.retry_period).await;
     }
@@ -240,7 +251,10 @@ impl Leadership {
         wished.annotations_mut().insert(ANNOTATION_TOKEN.to_owned(), token.to_string());
         *lease = self.write(wished).await?;
         self.token.store(token, Ordering::Release);
-        tracing::info!(token, "The fencing token was raised above one that a node has seen.");
+        tracing::info!(
+            target: LOG, token,
+            "The fencing token was raised above one that a node has seen."
+        );
         Ok(())
     }
 
@@ -255,7 +269,7 @@ impl Leadership {
             if matches!(e, LeaseError::Lost { .. }) || !self.is_valid() {
                 return e;
             }
-            tracing::warn!(error = %e, "The Lease was not renewed; trying again.");
+            tracing::warn!(target: LOG, error = %e, "The Lease was not renewed; trying again.");
         }
     }
 

@@ -2,19 +2,19 @@
 //!
 //! One tick is half a second. In a tick Kubernetes makes and removes pods, containers start, and
 //! the nodes gossip, sync, elect and move slots (`nodes.rs`). Steps are carried out in
-//! `effects.rs`, which also watches over what must never happen; `look.rs` makes an observation.
+//! `effects.rs`, which also watches over what must never happen; `observe.rs` makes an observation.
 //! Every slot that was ever written holds one key, so "which slots have their key" is the data.
 
 mod effects;
-mod look;
 mod nodes;
+mod observe;
 mod reshard;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use holdfast::api::{Carried, RedisCluster};
-use holdfast::observed::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
+use holdfast::facts::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
 use holdfast::resources::pod_name;
 use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, sift};
 use holdfast_wire::id::NodeId;
@@ -71,7 +71,7 @@ pub(crate) struct Memory {
     pub(crate) silent_since_ms: BTreeMap<String, i64>,
     pub(crate) answering_since_ms: BTreeMap<String, (String, i64)>,
     pub(crate) departed: BTreeMap<String, PodFact>,
-    pub(crate) irregular_slots: holdfast::observed::IrregularSlots,
+    pub(crate) irregular_slots: holdfast::facts::IrregularSlots,
 }
 
 /// The world.

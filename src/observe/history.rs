@@ -22,9 +22,8 @@ use k8s_openapi::api::core::v1::Secret;
 use super::add_ons::AddOns;
 use super::obstacles::Obstacles;
 use super::references::SecretFacts;
-use crate::api::LastServed;
-use crate::observed::{Incarnation, IrregularSlots, NodeView, ObjectFact, Observed, PodFact};
-use crate::resources::SecretPurpose;
+use crate::api::{LastServed, SecretPurpose};
+use crate::facts::{Incarnation, IrregularSlots, NodeView, ObjectFact, Observed, PodFact};
 
 /// How long a boot id and a container id must be seen together before they are bound.
 const SETTLE: Duration = Duration::from_millis(1500);

@@ -17,7 +17,7 @@ use crate::api::{
     ANNOTATION_RESTART, PrimaryUpdate, RedisCluster, RedisClusterStatus,
 };
 use crate::resources::parse_pod_name;
-use crate::terminal::Printer;
+use crate::runtime::terminal::Printer;
 use crate::validate::{chosen_primaries, fenced_pods};
 
 /// Time between two looks at the object.

@@ -52,7 +52,7 @@ impl Nodes {
     /// The primaries, in the order of their shards.
     async fn connect(client: kube::Client) -> Self {
         let secrets = kube::Api::<Secret>::namespaced(client.clone(), "default");
-        let name = holdfast::resources::SecretPurpose::DefaultUser.secret_name("cache");
+        let name = holdfast::api::SecretPurpose::DefaultUser.secret_name("cache");
         let data = secrets.get(&name).await.unwrap().data.unwrap();
         let password = String::from_utf8(data["password"].0.clone()).unwrap();
         let pods = kube::Api::<Pod>::namespaced(client, "default");

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use holdfast::local::api::Api;
 use holdfast::local::kubeconfig::Credentials;
-use holdfast::local::{http, stateful_set, world};
+use holdfast::local::{bootstrap, http, stateful_set};
 use holdfast::resources::{BUS_PORT, CLIENT_PORT, CONTROL_PORT};
 use holdfast_api_store::object::{self, text};
 use holdfast_api_store::patch::Patch;
@@ -34,8 +34,8 @@ pub(crate) struct StandIns {
 
 impl StandIns {
     pub(crate) async fn start() -> Self {
-        let mut store = world::empty_store(1);
-        world::furnish(&mut store, 0).unwrap();
+        let mut store = bootstrap::empty_store(1);
+        bootstrap::furnish(&mut store, 0).unwrap();
         let (api, credentials) = (Api::new(store), Credentials::generate().unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let kubeconfig = credentials.kubeconfig(listener.local_addr().unwrap());

@@ -18,12 +18,12 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
-use super::door::{self, Door, Visit};
+use super::connection::{self, Door, Visit};
 use super::table::{Tone, cell, plain, table};
 use super::{PluginError, Session};
-use crate::api::RedisCluster;
-use crate::link::CONTROL_USER;
-use crate::resources::{CONTROL_PORT, SecretPurpose};
+use crate::api::{RedisCluster, SecretPurpose};
+use crate::resources::CONTROL_PORT;
+use crate::runtime::link::CONTROL_USER;
 
 /// Longest wait for a node, the way to it included.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -125,7 +125,10 @@ async fn look(name: &str, address: &str, door: &Door) -> Result<(View, BTreeSet<
 }
 
 /// Views of all nodes of which the one at this address tells.
-pub(super) async fn of_address(address: &str, wish: &door::Wish) -> Result<Vec<View>, PluginError> {
+pub(super) async fn of_address(
+    address: &str,
+    wish: &connection::Wish,
+) -> Result<Vec<View>, PluginError> {
     let password = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty());
     let door = Door::of(wish, address, password).map_err(PluginError::Views)?;
     let first = look(address, address, &door).await;

@@ -58,7 +58,7 @@ impl Events {
     }
 
     /// Publishes an event about a cluster.
-    pub(super) async fn publish(
+    pub(crate) async fn publish(
         &self,
         client: &Client,
         object: &RedisCluster,

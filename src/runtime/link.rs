@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use redis::{Cmd, Value};
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::observe::watch::ClusterKey;
+use crate::runtime::cache::ClusterKey;
 
 /// Longest time that one exchange with a node takes, connecting included.
 pub const DEADLINE: Duration = Duration::from_secs(1);

@@ -10,6 +10,9 @@
 //! A list after a broken watch replaces a shelf in one go, so that nobody ever sees half of it.
 //! Not known here: what the objects mean.
 
+pub(crate) mod entry;
+mod parse;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,10 +31,12 @@ use kube::{Api, Client, Resource, ResourceExt};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-use super::kept::{Kept, Shelved, version_of};
-use super::reading;
 use crate::api::{LABEL_CLUSTER, RedisCluster};
 use crate::validate::InvalidSpec;
+use entry::{Kept, Shelved, version_of};
+
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::observe::watch";
 
 /// Which cluster: namespace and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -358,7 +363,10 @@ impl Watching<'_> {
                     Ok(event) => event,
                     Err(e) => {
                         let kind = K::kind(&());
-                        tracing::warn!(%kind, error = %e, "A watch broke and is started anew.");
+                        tracing::warn!(
+                            target: LOG, %kind, error = %e,
+                            "A watch broke and is started anew."
+                        );
                         continue;
                     }
                 };
@@ -396,7 +404,7 @@ impl Watching<'_> {
                 let event = match event {
                     Ok(event) => event,
                     Err(e) => {
-                        tracing::warn!(
+                        tracing::warn!(target: LOG,
                             kind = "RedisCluster",
                             error = %e,
                             "A watch broke and is started anew."
@@ -422,10 +430,13 @@ impl Watching<'_> {
 fn readable(event: Event<DynamicObject>, shelves: &Shelves) -> Option<Event<RedisCluster>> {
     let keep = |raw: DynamicObject| {
         let name = raw.name_any();
-        let reading = match reading::read(raw) {
+        let reading = match parse::read(raw) {
             Ok(reading) => reading,
             Err(error) => {
-                tracing::warn!(name, error, "A RedisCluster cannot be read; left alone.");
+                tracing::warn!(
+                    target: LOG, name, error,
+                    "A RedisCluster cannot be read; left alone."
+                );
                 return None;
             }
         };

@@ -15,6 +15,9 @@ use tokio::net::TcpListener;
 
 use super::Metrics;
 
+/// The released log target, which `--log-level` filters may name.
+const LOG: &str = "holdfast::metrics::http";
+
 /// Connections that may be open at once; more wait in the kernel's queue.
 const CONNECTIONS_MAX: usize = 64;
 
@@ -38,7 +41,10 @@ pub async fn serve(listener: TcpListener, metrics: Arc<Metrics>) {
             Ok((stream, _)) => stream,
             Err(e) => {
                 // Out of file descriptors, most likely; they come back when connections end.
-                tracing::warn!(error = %e, "A connection to the metrics port was not accepted.");
+                tracing::warn!(
+                    target: LOG, error = %e,
+                    "A connection to the metrics port was not accepted."
+                );
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -56,7 +62,7 @@ pub async fn serve(listener: TcpListener, metrics: Arc<Metrics>) {
                 .serve_connection(TokioIo::new(stream), answer)
                 .await;
             if let Err(e) = served {
-                tracing::debug!(error = %e, "A connection to the metrics port broke.");
+                tracing::debug!(target: LOG, error = %e, "A connection to the metrics port broke.");
             }
         });
     }

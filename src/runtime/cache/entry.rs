@@ -71,7 +71,7 @@ impl<K: Shelved> Kept<K> {
     }
 }
 
-pub(super) fn version_of(object: &impl ResourceExt) -> Option<u64> {
+pub(crate) fn version_of(object: &impl ResourceExt) -> Option<u64> {
     object.resource_version()?.parse().ok()
 }
 
