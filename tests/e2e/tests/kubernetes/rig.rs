@@ -1,0 +1,11 @@
+//! Tests that need tests/rig: its fault tools, its DNS server or its expandable volumes.
+//!
+//! On any other cluster, leave them out with `--skip rig::`.
+
+mod comparison;
+mod credentials;
+mod durability;
+mod empty_restart;
+mod failover;
+mod maintenance;
+mod operator_crash;
