@@ -1,18 +1,19 @@
-//! An API server asked through `kubectl proxy`.
+//! Requests to an API server through `kubectl proxy`.
 //!
-//! A kubectl for each look would take the processor from the pods whose pauses are measured.
-//! Not known here: what is asked.
+//! Starting kubectl for every poll would take CPU time from the pods whose pauses are measured.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde_json::Value;
 
-/// That which `KUBECONFIG` names.
-pub static API: LazyLock<Api> = LazyLock::new(|| Api::of(&std::env::var("KUBECONFIG").unwrap()));
+use crate::context::command;
+
+/// The API server of the chosen context.
+pub static API: LazyLock<Api> = LazyLock::new(|| Api::through(&[]));
 
 /// The way to one API server.
 pub struct Api {
@@ -23,15 +24,15 @@ pub struct Api {
 /// A program that is told to end when the [`Child`] is dropped or this process ends, however: its
 /// input is closed then.
 pub fn tethered(words: &[&str]) -> Child {
-    let mut shell = Command::new("sh");
+    let mut shell = command("sh");
     shell.args(["-c", r#""$@" & exec >&-; read -r _; kill $!"#, "sh"]).args(words);
     shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 
 impl Api {
-    /// That of this kubeconfig.
-    pub fn of(kubeconfig: &str) -> Self {
-        let mut proxy = tethered(&["kubectl", "proxy", "--port=0", "--kubeconfig", kubeconfig]);
+    /// The API server that kubectl reaches with these flags.
+    pub fn through(flags: &[&str]) -> Self {
+        let mut proxy = tethered(&[&["kubectl", "proxy", "--port=0"], flags].concat());
         let mut serving = String::new();
         BufReader::new(proxy.stdout.as_mut().unwrap()).read_line(&mut serving).unwrap();
         let address = serving.split_whitespace().last().expect("the proxy starts").to_owned();

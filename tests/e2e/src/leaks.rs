@@ -1,7 +1,8 @@
-//! No password shows anywhere: every test ends with a search for all that it has used.
+//! The search for leaked passwords that ends every test.
 //!
-//! The log of a pod goes with the pod, so each is held open from the moment when it appears.
-//! Not known here: what a test is about.
+//! A pod's log is deleted with the pod, so on tests/rig each log file is held open from the moment
+//! it appears. Other clusters give no access to their nodes. There the search covers the logs of
+//! existing pods, and pod specs instead of running processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -11,7 +12,8 @@ use std::sync::{Mutex, Once};
 use std::time::Duration;
 
 use crate::api::{API, http};
-use crate::world::{OPERATORS, World, on_machines, text};
+use crate::rig::{self, on_machines};
+use crate::world::{OPERATORS, World, text};
 
 static PASSWORDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 static LOGS: Mutex<BTreeMap<PathBuf, File>> = Mutex::new(BTreeMap::new());
@@ -19,6 +21,9 @@ static LOGS: Mutex<BTreeMap<PathBuf, File>> = Mutex::new(BTreeMap::new());
 /// From now on no log gets away.
 pub(crate) fn hold_logs() {
     static BEGUN: Once = Once::new();
+    if !rig::is_in_use() {
+        return;
+    }
     BEGUN.call_once(|| {
         std::thread::spawn(|| {
             loop {
@@ -51,7 +56,13 @@ pub(crate) fn assert_none(world: &World) {
     let kinds = "redisclusters,events,pods,statefulsets,configmaps,services";
     let objects = [(kinds.to_owned(), world.kubectl(&["get", kinds, "-o", "json"]))];
     let metrics = [metrics(OPERATORS, 8080), metrics(&world.namespace, 9121)].concat();
-    for places in [objects.to_vec(), logs(), metrics, processes()] {
+    let mut sources = vec![objects.to_vec(), metrics];
+    if rig::is_in_use() {
+        sources.extend([logs(), processes()]);
+    } else {
+        sources.push([OPERATORS, &world.namespace].into_iter().flat_map(served_logs).collect());
+    }
+    for places in sources {
         assert!(!places.is_empty(), "logs, metrics or processes are out of reach");
         for (place, text) in places {
             let shows = PASSWORDS.lock().unwrap().iter().any(|password| text.contains(password));
@@ -68,6 +79,13 @@ fn logs() -> Vec<(String, String)> {
         (path.display().to_string(), text(&bytes))
     };
     std::mem::take(&mut *LOGS.lock().unwrap()).into_iter().map(read).collect()
+}
+
+fn served_logs(namespace: &str) -> Vec<(String, String)> {
+    let world = World { namespace: namespace.to_owned() };
+    let log = |pod: &str| text(&world.try_kubectl(&["logs", pod, "--all-containers"]).stdout);
+    let pods = world.kubectl(&["get", "pods", "-o=name"]);
+    pods.lines().map(|pod| (pod.to_owned(), log(pod))).collect()
 }
 
 fn metrics(namespace: &str, port: u16) -> Vec<(String, String)> {

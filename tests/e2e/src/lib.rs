@@ -1,15 +1,16 @@
-//! What the promises on a real Kubernetes share: the world they act on, and the load they put on
-//! a cluster while they break it.
+//! Support for the end-to-end tests: a namespace per test, fault injection and a checked write
+//! load.
 //!
-//! Everything goes through `kubectl`, the `redis` crate and the fault tools, as a user's hands
-//! would. Not known here: how the operator works.
+//! Everything goes through `kubectl`, `helm`, the `redis` crate and the tools of tests/rig.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 pub mod api;
+pub mod context;
 mod leaks;
 pub mod load;
 pub mod redis_nodes;
+pub mod rig;
 pub mod secrets;
 pub mod strike;
 pub mod world;

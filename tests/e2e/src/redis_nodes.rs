@@ -1,6 +1,6 @@
-//! Single nodes asked by their address: who is primary, which keys lie where.
+//! Queries to single nodes: which one is the primary, and which keys it holds.
 //!
-//! No cluster client here, so that a client's retries and caches never colour what is seen.
+//! No cluster client is used, because its retries and caches would hide what a node says.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! One fault at one primary, under load, from a whole cluster to a whole cluster.
-//!
-//! Not known here: what the fault is.
+//! Injects one fault into a primary under load, and waits until the cluster has recovered.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};

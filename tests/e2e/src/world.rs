@@ -1,28 +1,28 @@
-//! A namespace of one test's own on whatever Kubernetes `KUBECONFIG` names.
+//! One test's namespace on the cluster that `HOLDFAST_E2E_CONTEXT` names.
 //!
-//! The operator must be installed and watch all namespaces (`.ci/run` does that by helm). Faults
-//! that kubectl cannot make come from the programs in the folder `HOLDFAST_FAULTS`. Without a
-//! `KUBECONFIG` a test says that it is skipped; with `HOLDFAST_E2E=required` it fails instead.
+//! The chart must be installed as the release `holdfast` in `holdfast-system`, with
+//! `clusterWide=true`.
 
 use std::io::Write as _;
-use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::api::API;
+use crate::context::command;
 use crate::leaks;
 use crate::redis_nodes::role;
+use crate::rig::{self, fault_tool};
 
 /// Where the chart is installed.
 pub const OPERATORS: &str = "holdfast-system";
 
-/// Far more than anything here takes; nothing is measured by it.
+/// The timeout of most waits: far more than any of them takes.
 pub const PATIENCE: Duration = Duration::from_mins(3);
 
-/// A wish whose keys outlive its pods.
+/// A spec whose data outlives its pods.
 pub const DURABLE: &str = "shards: 3\nstorage: {size: 1Gi}\npersistence: {mode: aof}";
 
 /// The namespace of one test; removed when the test passes.
@@ -51,19 +51,30 @@ pub struct Pod {
 }
 
 impl World {
-    /// A fresh namespace for `promise`, or `None` with a printed reason where none can be had.
-    pub fn new(promise: &str) -> Option<Self> {
-        if std::env::var_os("KUBECONFIG").is_none() {
-            let required = std::env::var("HOLDFAST_E2E").is_ok_and(|value| value == "required");
-            assert!(!required, "{promise}: KUBECONFIG is not set, and HOLDFAST_E2E=required");
-            println!("SKIPPED {promise}: KUBECONFIG names no Kubernetes");
-            return None;
-        }
-        let namespace = format!("e2e-{promise}-{:x}", std::process::id());
-        let world = Self { namespace };
+    /// Creates a namespace for the test. Panics before any request unless the user has opted in.
+    pub fn new(test: &str) -> Self {
+        let world = Self { namespace: format!("e2e-{test}-{:x}", std::process::id()) };
         run("kubectl", &["create", "namespace", &world.namespace], None);
         leaks::hold_logs();
-        Some(world)
+        world
+    }
+
+    /// Like [`Self::new`], for a test that needs three schedulable Kubernetes nodes.
+    pub fn on_three_nodes(test: &str) -> Self {
+        let nodes: Value = run("kubectl", &["get", "nodes", "-o=json"], None).parse().unwrap();
+        let is_schedulable = |node: &&Value| {
+            let mut taints = node["spec"]["taints"].as_array().into_iter().flatten();
+            !taints.any(|taint| taint["key"] == "node-role.kubernetes.io/control-plane")
+        };
+        let count = nodes["items"].as_array().unwrap().iter().filter(is_schedulable).count();
+        assert_eq!(count, 3, "this test needs a cluster with exactly three worker nodes");
+        Self::new(test)
+    }
+
+    /// Like [`Self::new`], for a test that needs tests/rig with three nodes.
+    pub fn on_rig(test: &str) -> Self {
+        rig::require();
+        Self::on_three_nodes(test)
     }
 
     /// Runs kubectl in the namespace; panics with its words when it fails.
@@ -169,7 +180,7 @@ impl World {
         format!("/apis/holdfast.dev/v1alpha1/namespaces/{}/redisclusters/{name}", self.namespace)
     }
 
-    /// Merges this into the wish.
+    /// Merges this into the spec.
     pub fn edit(&self, name: &str, spec: Value) {
         let patch = json!({ "spec": spec });
         let (code, answer) =
@@ -289,21 +300,17 @@ impl World {
     }
 }
 
-/// The program that makes this fault.
-pub fn fault_tool(name: &str) -> String {
-    let folder = std::env::var("HOLDFAST_FAULTS").expect("HOLDFAST_FAULTS names the tools");
-    format!("{folder}/{name}")
+/// Runs helm in the operator's namespace.
+pub fn helm(args: &[&str]) -> String {
+    run("helm", &[args, &["--namespace", OPERATORS]].concat(), None)
 }
 
-/// Crashes a machine, restarts it or the like, by the tool of that name.
-pub fn do_to_machine(tool: &str, machine: &str) {
-    run(&fault_tool(tool), &["node", machine], None);
-}
-
-/// Files below `/var` of all machines, where the fault tools keep them.
-pub fn on_machines(pattern: &str) -> Vec<PathBuf> {
-    let state = PathBuf::from(std::env::var("KUBECONFIG").unwrap()).with_file_name("node*");
-    glob::glob(state.join(pattern).to_str().unwrap()).unwrap().flatten().collect()
+/// The program that `variable` names, or else `default`. Panics unless it succeeds with `probe`.
+pub fn required_program(variable: &str, default: &str, probe: &[&str], what: &str) -> String {
+    let program = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
+    let works = command(&program).args(probe).output().is_ok_and(|done| done.status.success());
+    assert!(works, "this test needs {what}: install it, or set {variable} (tried {program})");
+    program
 }
 
 fn pod(item: &Value) -> Pod {
@@ -342,7 +349,7 @@ pub fn run(program: &str, args: &[&str], input: Option<&str>) -> String {
 
 fn output(program: &str, args: &[&str], input: Option<&str>) -> Output {
     let stdin = if input.is_some() { Stdio::piped() } else { Stdio::null() };
-    let mut child = Command::new(program)
+    let mut child = command(program)
         .args(args)
         .stdin(stdin)
         .stdout(Stdio::piped())

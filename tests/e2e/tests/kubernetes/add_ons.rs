@@ -1,5 +1,6 @@
-//! Promise: cert-manager and the Prometheus operator get their objects, and where they are missing
-//! the status says so. The test plays their part. Its cluster has the rarer fields as well.
+//! The operator creates objects for cert-manager and the Prometheus operator, and the status
+//! reports when either is missing. The test stands in for both. It also covers the less common spec
+//! fields.
 
 use holdfast_e2e::World;
 use holdfast_e2e::secrets::{Authority, secret};
@@ -37,8 +38,9 @@ fn define(world: &World, group: &str, kind: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_certificate_and_a_pod_monitor_are_asked_for_once_their_kinds_are_known() {
-    let Some(world) = World::new("add-ons") else { return };
+    let world = World::new("add-ons");
     world.apply(&secret("app", &[("password", "marked-app")])).unwrap();
     world.apply(&manifest("cache", SPEC)).unwrap();
     world.wait("the status names what is missing", PATIENCE, || {

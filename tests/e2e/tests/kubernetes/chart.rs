@@ -1,15 +1,11 @@
-//! Promise: the chart renders with any values, tests itself, and is upgraded with its definition
-//! without a restart of any node; its Roles suffice; samples run; checkov finds nothing.
+//! The chart renders with any values and passes `helm test`. An upgrade updates the CRD and
+//! restarts no node. The samples become Ready, and checkov has no findings.
 
 use std::collections::BTreeSet;
 
-use holdfast_e2e::world::{OPERATORS, PATIENCE, manifest, run};
+use holdfast_e2e::world::{OPERATORS, PATIENCE, helm, manifest, required_program, run};
 use holdfast_e2e::{Load, World, in_repository, other_tag};
 use serde_json::{Value, json};
-
-fn helm(words: &[&str]) -> String {
-    run("helm", &[words, &["--namespace", OPERATORS]].concat(), None)
-}
 
 fn render(values: &str) -> String {
     let chart = in_repository("charts/holdfast");
@@ -17,8 +13,9 @@ fn render(values: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn every_combination_of_values_renders_and_the_default_stays_in_its_namespace() {
-    let Some(world) = World::new("values") else { return };
+    let world = World::new("values");
     let monitors = "metrics.serviceMonitor.enabled=true,metrics.podMonitor.enabled=true,\
                     metrics.alerts.enabled=true,metrics.dashboard.enabled=true";
     let bare = "crds.install=false,networkPolicy.enabled=false,metrics.service=false,replicas=1";
@@ -38,8 +35,9 @@ fn every_combination_of_values_renders_and_the_default_stays_in_its_namespace() 
 /// `HOLDFAST_E2E_OTHER_CHART` names the chart that goes with the other images. Without it, it is
 /// this one with a definition that lacks a field.
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn an_upgrade_brings_the_definition_and_restarts_no_node() {
-    let Some(world) = World::new("upgrade") else { return };
+    let world = World::new("upgrade");
     let (chart, copy) = (in_repository("charts/holdfast"), tempfile::tempdir().unwrap());
     let former = std::env::var("HOLDFAST_E2E_OTHER_CHART").unwrap_or_else(|_| {
         let copy = copy.path().join("holdfast").display().to_string();
@@ -73,47 +71,10 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
     world.end();
 }
 
-/// All other tests run with the rights of `clusterWide`.
 #[test]
-fn the_rights_of_one_namespace_do_for_a_cluster_s_whole_life() {
-    let Some(world) = World::new("namespaced") else { return };
-    let chart = in_repository("charts/holdfast");
-    let install = |values: &str| {
-        helm(&["upgrade", "holdfast", &chart, "--wait", "--reuse-values", "--set-json", values]);
-        run("kubectl", &["-n", OPERATORS, "rollout", "status", "deployment/holdfast"], None);
-    };
-    install(&format!(r#"clusterWide=false,watchNamespaces=["{}"]"#, world.namespace));
-    // The tests that follow need their operator back, however this one ends.
-    let life = std::panic::catch_unwind(|| live_a_whole_life(&world));
-    install("clusterWide=true,watchNamespaces=[]");
-    life.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-    world.end();
-}
-
-fn live_a_whole_life(world: &World) {
-    assert!(!helm(&["get", "manifest", "holdfast"]).contains("kind: ClusterRole"));
-    helm(&["test", "holdfast"]);
-    world.kubectl(&["create", "secret", "generic", "app", "--from-literal=password=not-told-3f9a"]);
-    world.create("cache", "shards: 2\nstorage: {size: 1Gi, retention: {whenDeleted: Delete}}");
-    let load = Load::start(world, "cache", 2);
-    let user = json!({"name": "app", "rules": "+get ~*",
-        "passwordSecretRefs": [{"name": "app", "key": "password"}]});
-    let more = json!({"shards": 1, "image": {"tag": other_tag()}, "storage": {"size": "2Gi"},
-        "auth": {"users": [user]}, "networking": {"external": {"type": "NodePort"}}});
-    world.change("cache", more);
-    let less = json!({"external": {"type": "None"}, "networkPolicy": {"enabled": false}});
-    world.change("cache", json!({ "networking": less }));
-    load.finish(world, "cache", &[]).assert_unharmed();
-    world.kubectl(&["delete", "rediscluster", "cache", "--timeout=120s"]);
-    assert_eq!(world.kubectl(&["get", "pods,pvc", "-o=name"]), "");
-    let operators = "--selector=app.kubernetes.io/component=operator";
-    let logs = run("kubectl", &["-n", OPERATORS, "logs", operators, "--tail=-1"], None);
-    assert!(logs.contains("cache") && !logs.contains("forbidden"), "{logs}");
-}
-
-#[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn every_sample_becomes_ready_and_goes_with_its_namespace() {
-    let Some(world) = World::new("samples") else { return };
+    let world = World::new("samples");
     world.kubectl(&[
         "label",
         "ns",
@@ -134,8 +95,10 @@ fn every_sample_becomes_ready_and_goes_with_its_namespace() {
 
 /// Digests and resources are the user's to choose, and are chosen here.
 #[test]
+#[ignore = "needs a Kubernetes cluster and checkov (HOLDFAST_E2E_CONTEXT)"]
 fn checkov_finds_nothing_in_the_chart_and_in_the_pods() {
-    let Some(world) = World::new("checkov") else { return };
+    let checkov = required_program("HOLDFAST_CHECKOV", "checkov", &["--version"], "checkov");
+    let world = World::new("checkov");
     let digest = format!("sha256:{}", "0".repeat(64));
     let resources =
         "resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {cpu: 1, memory: 1Gi}}";
@@ -152,7 +115,6 @@ fn checkov_finds_nothing_in_the_chart_and_in_the_pods() {
     std::fs::write(folder.path().join("made.yaml"), made).unwrap();
     std::fs::write(folder.path().join("chart.yaml"), render(&format!("image.digest={digest}")))
         .unwrap();
-    let checkov = std::env::var("HOLDFAST_CHECKOV").unwrap_or_else(|_| "checkov".to_owned());
     let folder = format!("--directory={}", folder.path().display());
     let words = [&folder, "--framework=kubernetes", "--skip-download", "--soft-fail", "-o=json"];
     let report: Value = run(&checkov, &words, None).parse().unwrap();

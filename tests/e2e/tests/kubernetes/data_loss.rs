@@ -1,5 +1,5 @@
-//! Promise: where every copy of the data is gone, `spec.dataLossPolicy` decides, and it is said
-//! aloud: `ReassignEmpty` brings the cluster back by itself, empty; `Block` waits for a person.
+//! When every copy of the data is gone, the status reports it and `spec.dataLossPolicy` applies:
+//! `ReassignEmpty` brings the cluster back empty, and `Block` waits for an administrator.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use holdfast_e2e::{Load, World};
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn without_volumes_a_cluster_whose_pods_are_all_gone_comes_back_empty_and_says_so() {
-    let Some(world) = World::new("reassign-empty") else { return };
+    let world = World::new("reassign-empty");
     world.create("cache", "shards: 3\nreplicasPerShard: 1");
     lose_everything(&world);
     let start = Instant::now();
@@ -25,8 +26,9 @@ fn without_volumes_a_cluster_whose_pods_are_all_gone_comes_back_empty_and_says_s
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn the_policy_block_leaves_lost_slots_to_a_person() {
-    let Some(world) = World::new("block-loss") else { return };
+    let world = World::new("block-loss");
     world.create("cache", "shards: 3\nreplicasPerShard: 1\ndataLossPolicy: Block");
     lose_everything(&world);
     world.wait("DataLossRisk says so", Duration::from_secs(180), || {

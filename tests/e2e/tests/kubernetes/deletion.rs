@@ -1,5 +1,5 @@
-//! Promise: a deleted object leaves nothing but the volumes that its policy keeps, and its
-//! successor gets none of its Secrets; replicas go up and down without touching the primary.
+//! Deleting a RedisCluster leaves only the volumes that its policy retains, and a recreated one
+//! gets new Secrets. Changing the number of replicas does not disturb the primary.
 
 use std::time::Duration;
 
@@ -16,8 +16,9 @@ fn kinds_left(world: &World) -> String {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn deletion_leaves_only_what_the_policy_keeps() {
-    let Some(world) = World::new("deletion") else { return };
+    let world = World::new("deletion");
     let keep = "shards: 1\nreplicasPerShard: 1\nstorage: {size: 1Gi}";
     let drop = "shards: 1\nreplicasPerShard: 1\n\
                 storage: {size: 1Gi, retention: {whenDeleted: Delete}}";
@@ -37,11 +38,12 @@ fn deletion_leaves_only_what_the_policy_keeps() {
     world.end();
 }
 
-/// The story: the former object's Secrets were taken for the new one's, and when Kubernetes had
+/// Regression: the former object's Secrets were taken for the new one's, and when Kubernetes had
 /// deleted them the new pods waited for a minute.
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn an_object_that_is_replaced_at_once_gets_secrets_of_its_own() {
-    let Some(world) = World::new("replaced") else { return };
+    let world = World::new("replaced");
     let hold = |finalizers: &str| {
         let patch = format!(r#"{{"metadata":{{"finalizers":{finalizers}}}}}"#);
         world.kubectl(&["patch", "secret", "cache-default-user", "--type=merge", "-p", &patch]);
@@ -67,8 +69,9 @@ fn an_object_that_is_replaced_at_once_gets_secrets_of_its_own() {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn replicas_go_up_and_down_and_the_primary_keeps_serving() {
-    let Some(world) = World::new("replicas") else { return };
+    let world = World::new("replicas");
     world.create("cache", "shards: 3\nreplicasPerShard: 1");
     let password = world.password("cache");
     let load = Load::start(&world, "cache", 3);
@@ -88,11 +91,12 @@ fn replicas_go_up_and_down_and_the_primary_keeps_serving() {
     world.end();
 }
 
-/// The story: a deletion in the foreground, as Argo CD makes them, took all pods of a protected
+/// Regression: a deletion in the foreground, as Argo CD makes them, took all pods of a protected
 /// cluster.
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_protected_cluster_outlives_every_deletion_and_leaves_nothing_once_it_is_let_go() {
-    let Some(world) = World::new("protected") else { return };
+    let world = World::new("protected");
     world.create("cache", "shards: 1");
     world.change("cache", json!({"deletionPolicy": "Protect"}));
     let (before, load) = (kinds_left(&world), Load::start(&world, "cache", 1));

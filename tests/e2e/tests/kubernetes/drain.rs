@@ -1,19 +1,16 @@
-//! Promise: a machine is drained and the control plane is away without clients noticing; clusters
-//! that are too small to elect survive killed containers and crashed machines.
-
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+//! Draining a Kubernetes node causes no client errors, and the disruption budget protects the last
+//! copy of a shard.
 
 use holdfast_e2e::api::API;
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::strike::strike;
-use holdfast_e2e::world::{PATIENCE, do_to_machine, fault_tool, run};
-use holdfast_e2e::{Load, Pod, World, rounds, summary};
+use holdfast_e2e::world::PATIENCE;
+use holdfast_e2e::{Load, Pod, World};
 use serde_json::json;
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
-    let Some(world) = World::new("drain") else { return };
+    let world = World::on_three_nodes("drain");
     world.create("cache", "shards: 3");
     world.create("single", "shards: 1\nreplicasPerShard: 0");
     let (single, password) = (world.pods("single"), world.password("cache"));
@@ -39,10 +36,11 @@ fn a_drain_goes_unnoticed_and_leaves_a_last_copy_alone() {
     world.end();
 }
 
-/// The story: the replica's empty successor was ready at once, and the budget let the primary go.
+/// Regression: the replica's empty successor was ready at once, and the budget let the primary go.
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn an_empty_pod_is_no_copy_to_a_budget() {
-    let Some(world) = World::new("budget") else { return };
+    let world = World::new("budget");
     world.create("cache", "shards: 1");
     let leader = primary(&world, "cache", &world.password("cache"), 0).unwrap();
     let replica = world.pods("cache").into_iter().find(|pod| *pod != leader).unwrap();
@@ -66,52 +64,4 @@ fn an_empty_pod_is_no_copy_to_a_budget() {
     world.change("cache", json!({"paused": false}));
     world.wait("the primary may go now", PATIENCE, || evict(&leader).then_some(()));
     world.end();
-}
-
-#[test]
-fn clients_do_not_notice_that_the_control_plane_is_away() {
-    let Some(world) = World::new("blind") else { return };
-    world.create("cache", "shards: 3");
-    let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
-    run(&fault_tool("crash"), &["control-plane"], None);
-    // Longer than the operator's Lease in any case.
-    sleep(Duration::from_secs(rounds(20, 300).into()));
-    run(&fault_tool("restart"), &["control-plane"], None);
-    let back = Instant::now();
-    world.wait("the API server answers", PATIENCE, || world.object("cache"));
-    world.change("cache", json!({"shards": 4}));
-    println!("a shard was added {:.0?} after the control plane came back", back.elapsed());
-    assert!(world.pods("cache").starts_with(&before));
-    load.finish(&world, "cache", &[]).assert_unharmed();
-    world.end();
-}
-
-#[test]
-fn one_and_two_shards_survive_kills_and_crashed_machines() {
-    const TAINT: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
-    for shards in [1, 2] {
-        let Some(world) = World::new(&format!("small{shards}")) else { return };
-        world.create(
-            "cache",
-            &format!("shards: {shards}\nscheduling: {{spread: {{node: Required}}}}"),
-        );
-        // The kubelet would hold a container back for ever longer that has died before.
-        let renew = |pod: &Pod| drop(world.kubectl(&["delete", "pod", &pod.name]));
-        let kill = |round| strike(&world, round, |pod| world.kill_now(&pod.name), renew);
-        let gaps: Vec<_> = (0..rounds(1, 10)).map(|round| kill(round).longest_gap()).collect();
-        println!("{shards}x1, container killed: {}", summary(&gaps));
-        // Silence proves nothing: somebody has to vouch that the machine is off.
-        let off = |pod: &Pod| {
-            do_to_machine("crash", &pod.machine);
-            world.kubectl(&["taint", "node", &pod.machine, TAINT]);
-        };
-        let on = |pod: &Pod| {
-            do_to_machine("restart", &pod.machine);
-            world.kubectl(&["taint", "node", &pod.machine, &format!("{TAINT}-")]);
-        };
-        let crash = |round| strike(&world, round, off, on).longest_gap();
-        let gaps: Vec<_> = (0..rounds(1, 10)).map(crash).collect();
-        println!("{shards}x1, machine crashed and tainted: {}", summary(&gaps));
-        world.end();
-    }
 }

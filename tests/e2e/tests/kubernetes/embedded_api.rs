@@ -1,10 +1,10 @@
-//! Promise: the embedded API server, on which so many tests stand, answers as the real one does:
-//! to every edit of `tests/operator/edits`, to the requests that the operator relies on, and to kubectl.
+//! The embedded API server answers like a real one: to every edit in tests/operator/edits, to the
+//! requests that the operator relies on, and to kubectl.
 
 use std::io::{BufRead, BufReader};
-use std::process::Command;
 
 use holdfast_e2e::api::{API, Api, tethered};
+use holdfast_e2e::context::command;
 use holdfast_e2e::world::run;
 use holdfast_e2e::{World, program, rounds};
 use holdfast_edits::{beginnings, fields};
@@ -36,22 +36,23 @@ impl Both {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn both_api_servers_give_the_same_answers() {
-    let Some(world) = World::new("agree") else { return };
+    let world = World::new("agree");
     let mut local = tethered(&[&program("holdfast"), "local"]);
     let mut said = BufReader::new(local.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
     let kubeconfig = said.find_map(|line| Some(line.split_once("KUBECONFIG=")?.1.to_owned()));
     let kubeconfig = kubeconfig.unwrap();
-    let mut both = Both { embedded: Api::of(&kubeconfig), asked: 0, differences: Vec::new() };
+    let embedded = ["--kubeconfig", &kubeconfig];
+    let mut both = Both { embedded: Api::through(&embedded), asked: 0, differences: Vec::new() };
     let namespace = json!({"metadata": {"name": world.namespace}});
     both.embedded.ask("POST", "/api/v1/namespaces", "json", &namespace).unwrap();
     requests(&mut both, &world);
     edits(&mut both, &world);
     println!("{} requests to both, {} differences", both.asked, both.differences.len());
     assert!(both.differences.is_empty(), "{}", both.differences.join("\n"));
-    for kubeconfig in [kubeconfig, std::env::var("KUBECONFIG").unwrap()] {
-        explain_and_edit(&kubeconfig, &world);
-    }
+    explain_and_edit(&embedded, &world);
+    explain_and_edit(&[], &world);
     local.wait().unwrap();
     world.end();
 }
@@ -105,14 +106,14 @@ fn edits(both: &mut Both, world: &World) {
     }
 }
 
-fn explain_and_edit(kubeconfig: &str, world: &World) {
-    let at = ["--kubeconfig", kubeconfig, "--namespace", &world.namespace];
-    let kubectl = |words: &[&str]| run("kubectl", &[&at, words].concat(), None);
+fn explain_and_edit(flags: &[&str], world: &World) {
+    let at = [flags, &["--namespace", &world.namespace]].concat();
+    let kubectl = |words: &[&str]| run("kubectl", &[&at[..], words].concat(), None);
     let explained = kubectl(&["explain", "rediscluster.spec", "--recursive"]);
     let (_, explained) = explained.split_once("FIELDS:").unwrap();
     assert_eq!(explained.matches("\t<").count(), fields().unwrap().len(), "{explained}");
-    let mut edit = Command::new("kubectl");
-    edit.args(at)
+    let mut edit = command("kubectl");
+    edit.args(&at)
         .args(["edit", "rdc/plain"])
         .env("KUBE_EDITOR", "sed -i s/Unsupervised/Supervised/");
     assert!(edit.status().unwrap().success());

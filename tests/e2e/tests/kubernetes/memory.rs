@@ -74,8 +74,9 @@ fn during_a_full_sync(world: &World, name: &str, mut meanwhile: impl FnMut()) {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_cluster_with_only_a_limit_is_filled_and_synchronised_and_never_killed() {
-    let Some(world) = World::new("memory-limit") else { return };
+    let world = World::new("memory-limit");
     world.create("cache", LIMITED);
     for shape in SHAPES {
         let mut writer = Writer::new(&world, "cache", shape);
@@ -109,8 +110,9 @@ fn a_cluster_with_only_a_limit_is_filled_and_synchronised_and_never_killed() {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_limit_range_implies_maxmemory_and_an_oom_kill_is_remembered() {
-    let Some(world) = World::new("memory-range") else { return };
+    let world = World::new("memory-range");
     let limits = json!([{"type": "Container", "default": {"memory": "64Mi"}}]);
     let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "range"},
         "spec": {"limits": limits}});

@@ -1,5 +1,5 @@
-//! Promise: the tools that people have work unmodified: `redis-cli --cluster` and
-//! `redis-benchmark --cluster`.
+//! `redis-cli --cluster` and `redis-benchmark --cluster` work unmodified, also from outside the
+//! Kubernetes cluster.
 
 use std::process::Command;
 use std::time::Duration;
@@ -9,8 +9,9 @@ use holdfast_e2e::redis_nodes::own_slots;
 use holdfast_e2e::world::{run, text};
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn redis_cli_and_redis_benchmark_work_unmodified() {
-    let Some(world) = World::new("redis-cli") else { return };
+    let world = World::new("redis-cli");
     world.create("cache", "shards: 3\nreplicasPerShard: 1");
     let password = world.password("cache");
     let pod = world.pods("cache").into_iter().next().expect("there are pods");
@@ -81,8 +82,9 @@ fn redis_cli_and_redis_benchmark_work_unmodified() {
 
 /// Whoever comes from outside is told addresses outside: the pods' own ones are of no use there.
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn clients_outside_of_kubernetes_reach_every_node_by_its_machine() {
-    let Some(world) = World::new("outside") else { return };
+    let world = World::new("outside");
     world.create("cache", "shards: 3\nreplicasPerShard: 1");
     let password = world.password("cache");
     let uids = || world.pods("cache").into_iter().map(|pod| pod.uid).collect::<Vec<_>>();

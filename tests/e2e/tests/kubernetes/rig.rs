@@ -2,10 +2,13 @@
 //!
 //! On any other cluster, leave them out with `--skip rig::`.
 
+mod addresses;
 mod comparison;
 mod credentials;
 mod durability;
 mod empty_restart;
 mod failover;
 mod maintenance;
+mod namespaced;
 mod operator_crash;
+mod outages;

@@ -1,5 +1,5 @@
-//! Promise: images change, forward and back, without an error or a lost write; a bad one stops at
-//! the first pod and is taken back without a hand.
+//! Images roll forward and back without a client error or a lost write. A bad image stops at the
+//! first pod, and reverting the spec is enough to recover.
 
 use holdfast_e2e::load::{TIME_OUT, beside_control};
 use holdfast_e2e::world::{PATIENCE, manifest};
@@ -7,8 +7,9 @@ use holdfast_e2e::{Load, World, other_tag, rounds, summary};
 use serde_json::json;
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn images_roll_forward_and_back_under_load() {
-    let Some(world) = World::new("rolls") else { return };
+    let world = World::new("rolls");
     world.create("cache", "shards: 3");
     world.create("control", "shards: 3\nreplicasPerShard: 0");
     let (mut times, mut gaps, mut beyond) = (Vec::new(), Vec::new(), Vec::new());
@@ -32,8 +33,9 @@ fn images_roll_forward_and_back_under_load() {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_bad_image_takes_one_replica_and_is_taken_back() {
-    let Some(world) = World::new("bad-image") else { return };
+    let world = World::new("bad-image");
     world.create("cache", "shards: 3");
     let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
     world.edit("cache", json!({"image": {"tag": "missing"}}));
@@ -48,10 +50,11 @@ fn a_bad_image_takes_one_replica_and_is_taken_back() {
     world.end();
 }
 
-/// The story: the pods kept the rule that they were made with, and the last one waited for ever.
+/// Regression: the pods kept the rule that they were made with, and the last one waited for ever.
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_spread_that_cannot_be_had_is_taken_back() {
-    let Some(world) = World::new("crowded") else { return };
+    let world = World::on_three_nodes("crowded");
     let spec = "shards: 1\nreplicasPerShard: 3\nscheduling: {spread: {node: Required}}";
     world.apply(&manifest("cache", spec)).unwrap();
     world.wait("each of the three machines runs a pod", PATIENCE, || {

@@ -1,28 +1,32 @@
-//! Promise: a million keys of mixed types, written by redis-py's cluster client and checksummed on
-//! its side, and every write acknowledged meanwhile, survive 3 -> 5 -> 3 -> 10 -> 3 shards.
+//! A million keys of mixed types, and every write acknowledged meanwhile, survive scaling from 3 to
+//! 5, 3, 10 and 3 shards. redis-py's cluster client writes the keys and computes their checksum.
 
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::load::beside_control;
 use holdfast_e2e::redis_nodes::keys_on_primaries;
-use holdfast_e2e::world::run;
-use holdfast_e2e::{World, rounds, summary};
+use holdfast_e2e::world::{required_program, run};
+use holdfast_e2e::{World, rig, rounds, summary};
 use serde_json::json;
 
 /// Pods that request nothing stand still whenever the operator works.
-const WISH: &str = "shards: 3\nreplicasPerShard: 1\nresources: {requests: {cpu: 150m}}";
+const SPEC: &str = "shards: 3\nreplicasPerShard: 1\nresources: {requests: {cpu: 150m}}";
 
 #[test]
+#[ignore = "needs a Kubernetes cluster and redis-py (HOLDFAST_E2E_CONTEXT)"]
 fn a_million_keys_survive_scaling_out_and_in_under_writes() {
-    let Some(world) = World::new("million") else { return };
+    let probe = ["-c", "import redis"];
+    let python = required_program("HOLDFAST_PYTHON", "python3", &probe, "Python with redis-py");
+    let world = World::new("million");
     let keys = std::env::var("HOLDFAST_E2E_KEYS").unwrap_or_else(|_| "1000000".to_owned());
     // Where all nodes share two processors, pauses are measured at a pace that leaves some free.
     let pace = std::env::var("HOLDFAST_E2E_BANDWIDTH");
     let pace = pace.map(|bytes| format!("\nrebalance: {{bandwidthPerSecond: {bytes}}}"));
-    world.create("cache", &format!("{WISH}{}", pace.unwrap_or_default()));
+    world.create("cache", &format!("{SPEC}{}", pace.unwrap_or_default()));
     let password = world.password("cache");
-    let host = format!("cache.{}.svc", world.namespace);
-    let python = std::env::var("HOLDFAST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    // Only on tests/rig does this process resolve the names of Services.
+    let service = format!("cache.{}.svc", world.namespace);
+    let host = if rig::is_in_use() { service } else { world.pods("cache").remove(0).ip };
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/million_keys.py");
     let million = |verb: &str| {
         let start = Instant::now();
@@ -31,7 +35,7 @@ fn a_million_keys_survive_scaling_out_and_in_under_writes() {
         said
     };
     let filled = million("fill");
-    world.create("control", WISH);
+    world.create("control", SPEC);
     let pauses: Vec<Duration> = (0..rounds(1, 10)).map(|_| out_and_in(&world, 5)).collect();
     println!("3-5-3, longest gap beyond the control's: {}", summary(&pauses));
     out_and_in(&world, 10);

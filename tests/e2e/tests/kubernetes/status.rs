@@ -5,8 +5,9 @@ use holdfast_e2e::world::{PATIENCE, manifest};
 use serde_json::json;
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_pod_that_is_refused_unscheduled_or_not_started_is_explained() {
-    let Some(world) = World::new("causes") else { return };
+    let world = World::new("causes");
     let limits = json!([{"type": "Container", "max": {"memory": "1Gi"}}]);
     let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "range"},
         "spec": {"limits": limits}});
@@ -42,8 +43,9 @@ fn a_pod_that_is_refused_unscheduled_or_not_started_is_explained() {
 }
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_scale_out_that_a_quota_refuses_is_explained_and_can_be_taken_back() {
-    let Some(world) = World::new("quota") else { return };
+    let world = World::new("quota");
     world.kubectl(&["create", "quota", "few", "--hard=pods=3"]);
     world.create("cache", "shards: 1");
     world.edit("cache", json!({"shards": 3}));

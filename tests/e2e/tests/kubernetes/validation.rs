@@ -1,11 +1,12 @@
-//! Promise: a manifest that cannot work is refused at once, with the name of the field.
+//! The API server rejects an invalid manifest, and the error names the field.
 
 use holdfast_e2e::World;
 use holdfast_e2e::world::manifest;
 
 #[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn bad_manifests_are_refused_with_the_name_of_the_field() {
-    let Some(world) = World::new("refuses") else { return };
+    let world = World::new("refuses");
     let cases = [
         ("shards: 0", "spec.shards"),
         ("shards: 251", "spec.shards"),

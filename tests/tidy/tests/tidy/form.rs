@@ -134,7 +134,6 @@ fn nothing_is_left_half_done() {
         concat!("todo", "!("),
         concat!("unimplemented", "!("),
         concat!("dbg", "!("),
-        concat!("#[igno", "re"),
         concat!("allow(dead", "_code)"),
     ];
     let mut found = Vec::new();
@@ -146,6 +145,20 @@ fn nothing_is_left_half_done() {
         }
     }
     report("leftovers", &found);
+}
+
+#[test]
+fn an_ignored_test_says_what_it_needs() {
+    let mut found = Vec::new();
+    for source in tracked(".rs") {
+        for (number, line) in source.lines.iter().enumerate() {
+            let rest = line.trim().strip_prefix("#[ignore");
+            if rest.is_some_and(|rest| !rest.starts_with(" = \"needs ")) {
+                found.push(format!("{}:{}", source.path, number + 1));
+            }
+        }
+    }
+    report("ignored without a reason that starts with \"needs\"", &found);
 }
 
 #[test]

@@ -1,9 +1,8 @@
-//! The files that git tracks, read once per test. Not known here: the rules.
+//! The source files of the checkout. git is not needed, so the checks also run in a source archive.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-/// A tracked Rust file: path relative to the root of the checkout, and its lines.
+/// A source file: path relative to the root of the checkout, and its lines.
 pub struct Source {
     pub path: String,
     pub lines: Vec<String>,
@@ -28,24 +27,23 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Every tracked (or new and not ignored) file with this ending.
+/// Every file with this ending that `.gitignore` does not exclude.
 pub fn tracked(ending: &str) -> Vec<Source> {
-    let listed = Command::new("git")
-        .args(["ls-files", "--cached", "--others", "--exclude-standard"])
-        .current_dir(root())
-        .output()
-        .expect("git lists the files");
-    let listed = String::from_utf8(listed.stdout).expect("paths are UTF-8");
-    let mut sources: Vec<Source> = listed
-        .lines()
-        .filter(|path| path.ends_with(ending))
-        .filter_map(|path| {
-            let text = std::fs::read_to_string(root().join(path)).ok()?;
+    let root = root();
+    let mut walk = ignore::WalkBuilder::new(&root);
+    walk.hidden(false).parents(false).require_git(false);
+    walk.filter_entry(|entry| entry.file_name() != ".git");
+    let mut sources: Vec<Source> = walk
+        .build()
+        .filter_map(|entry| {
+            let file = entry.expect("the checkout is readable").into_path();
+            let path = file.strip_prefix(&root).ok()?.to_str().filter(|p| p.ends_with(ending))?;
+            let text = std::fs::read_to_string(&file).ok()?;
             let lines = text.lines().map(str::to_owned).collect();
             Some(Source { path: path.to_owned(), lines })
         })
         .collect();
+    assert!(!sources.is_empty(), "no {ending} file in {}", root.display());
     sources.sort_by(|a, b| a.path.cmp(&b.path));
-    sources.dedup_by(|a, b| a.path == b.path);
     sources
 }

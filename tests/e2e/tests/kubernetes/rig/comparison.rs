@@ -1,13 +1,15 @@
-//! What valkey-operator c33988f with Valkey 9.1.2 was measured at on this same Kubernetes
-//! (2026-11-23), done to a cluster of ours: three shards of two pods, one writer a shard.
+//! The faults that valkey-operator c33988f with Valkey 9.1.2 was measured under on tests/rig,
+//! applied to Holdfast: three shards of two pods, and one writer per shard.
 //!
-//! Times are printed beside the rival's; what is asserted is that nothing is lost, but for the
-//! asynchronous window of a primary that is killed or cut off.
+//! Times are printed beside the recorded ones, so valkey-operator need not be installed. The tests
+//! assert that no write is lost, except in the asynchronous replication window of a primary that is
+//! killed or partitioned.
 
 use std::time::Duration;
 
+use holdfast_e2e::rig::do_to_machine;
 use holdfast_e2e::strike::strike;
-use holdfast_e2e::world::{DURABLE, do_to_machine};
+use holdfast_e2e::world::DURABLE;
 use holdfast_e2e::{Load, Pod, World, other_tag, rounds, summary};
 use serde_json::json;
 
@@ -39,8 +41,9 @@ fn under_load<T>(world: &World, job: impl FnOnce() -> T) -> (T, Duration) {
 }
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn without_volumes() {
-    let Some(world) = World::new("rival") else { return };
+    let world = World::on_rig("rival");
     let create = |_| {
         world.kubectl(&["delete", "redisclusters", "--all", "--cascade=foreground"]);
         world.create("cache", "shards: 3")
@@ -68,8 +71,9 @@ fn without_volumes() {
 }
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn with_volumes() {
-    let Some(world) = World::new("rival-volumes") else { return };
+    let world = World::on_rig("rival-volumes");
     world.create("cache", DURABLE);
     let password = world.password("cache");
     let kill = |pod: &Pod| world.kill_now(&pod.name);

@@ -1,5 +1,5 @@
-//! Promise: a certificate, a password and users change in use. No pod restarts, no client is
-//! refused, and replicas stay with their primaries.
+//! A certificate, a password and users change under load. No pod restarts, no client is refused,
+//! and replicas stay with their primaries.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,8 +21,9 @@ fn ask(ca: &Path, ip: &str, login: &[&str], words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn certificate_password_and_users_change_without_a_restart() {
-    let Some(world) = World::new("secrets") else { return };
+    let world = World::on_rig("secrets");
     let authority = Authority::generate();
     let names = vec![format!("*.cache-nodes.{}.svc.cluster.local", world.namespace)];
     world.apply(&authority.secret("certificate", names.clone())).unwrap();

@@ -1,18 +1,20 @@
-//! Promise: with volumes and `fsync: always` no acknowledged write is lost when a primary is
-//! killed, its machine crashes, or all pods go at once.
+//! With volumes and `fsync: always`, no acknowledged write is lost when a primary is killed, its
+//! Kubernetes node crashes, or all pods are deleted.
 
 use std::time::{Duration, Instant};
 
 use holdfast_e2e::redis_nodes::primary;
-use holdfast_e2e::world::{PATIENCE, do_to_machine};
+use holdfast_e2e::rig::do_to_machine;
+use holdfast_e2e::world::PATIENCE;
 use holdfast_e2e::{Load, World, rounds};
 
 /// Clients write for so long to the whole cluster before each fault.
 const CALM: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn no_acknowledged_write_is_lost_to_kills_crashed_machines_and_the_loss_of_all_pods() {
-    let Some(world) = World::new("volumes") else { return };
+    let world = World::on_rig("volumes");
     let episodes = rounds(3, 24);
     world.create(
         "cache",

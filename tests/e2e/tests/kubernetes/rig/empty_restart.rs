@@ -1,5 +1,5 @@
-//! Promise: without volumes, a primary whose container is killed comes back empty within a second
-//! or two; its replica is promoted and keeps the data, and the empty node follows it.
+//! Without volumes, a killed primary restarts empty within a second or two. Its replica is promoted
+//! and keeps the data, and the empty node becomes the replica.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -8,8 +8,9 @@ use holdfast_e2e::redis_nodes::{primary, role};
 use holdfast_e2e::{Load, World};
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn a_primary_that_comes_back_empty_follows_its_replica() {
-    let Some(world) = World::new("empty") else { return };
+    let world = World::on_rig("empty");
     world.create("cache", "shards: 3\nfailover: {failback: Never}");
     let password = world.password("cache");
     for round in 0..10_u32 {

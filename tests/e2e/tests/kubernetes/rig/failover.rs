@@ -1,6 +1,6 @@
-//! Promise: a killed primary's shard takes writes again within seconds, and nothing is lost that
-//! was acknowledged more than a second before the kill. With one and two shards too, where nodes
-//! alone cannot elect.
+//! After a primary is killed, its shard accepts writes again within seconds. No write is lost that
+//! was acknowledged more than a second before. This also holds for one and two shards, where the
+//! nodes have no majority for an election.
 
 use std::time::Duration;
 
@@ -9,16 +9,19 @@ use holdfast_e2e::strike::strike;
 use holdfast_e2e::{Load, Pod, World, summary};
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn three_shards_fail_over_ten_times() {
     kill_primaries("failover3", 3, 10);
 }
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn one_shard_fails_over_five_times() {
     kill_primaries("failover1", 1, 5);
 }
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn two_shards_fail_over_five_times() {
     kill_primaries("failover2", 2, 5);
 }
@@ -26,8 +29,8 @@ fn two_shards_fail_over_five_times() {
 /// Kills by turns the processes of the pod (the kubelet restarts them in place, empty) and the
 /// pod itself without grace. With fewer than three shards also in the ordinary way: there nodes
 /// alone elect nobody, and the primary that is asked to end must hand over.
-fn kill_primaries(promise: &str, shards: u16, times: u32) {
-    let Some(world) = World::new(promise) else { return };
+fn kill_primaries(test: &str, shards: u16, times: u32) {
+    let world = World::on_rig(test);
     // Nobody else moves the primaries while their deaths are timed.
     world.create("cache", &format!("shards: {shards}\nfailover: {{failback: Never}}"));
     let password = world.password("cache");
@@ -44,7 +47,7 @@ fn kill_primaries(promise: &str, shards: u16, times: u32) {
         };
         gaps.push(strike(&world, round, harm, |_| ()).longest_gap());
     }
-    println!("{promise}: unavailability of the shard, {}", summary(&gaps));
+    println!("{test}: unavailability of the shard, {}", summary(&gaps));
     if shards >= 3 {
         spread_again(&world, &password, shards);
     }

@@ -1,5 +1,5 @@
-//! Promise: volumes grow and primaries change places while clients write, and no pod restarts;
-//! `kubectl holdfast` says what is so.
+//! Volume expansion and switchover under load restart no pod, and `kubectl holdfast` reports the
+//! cluster correctly.
 
 use std::time::Duration;
 
@@ -14,8 +14,9 @@ fn holdfast(world: &World, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn volumes_grow_and_primaries_change_places_while_clients_write() {
-    let Some(world) = World::new("day-two") else { return };
+    let world = World::on_rig("day-two");
     world.create("cache", "shards: 3\nstorage: {size: 1Gi}\npersistence: {mode: aof}");
     let uids = || -> Vec<String> { world.pods("cache").into_iter().map(|pod| pod.uid).collect() };
     let before = uids();

@@ -1,5 +1,5 @@
-//! Promise: an operator killed at random moments of a scale-out under load ends in the wished
-//! state, with every key there.
+//! A scale-out under load reaches the desired state with every key, although the operator is killed
+//! repeatedly.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -10,8 +10,9 @@ use holdfast_e2e::{Load, World};
 const KILLS: u64 = 10;
 
 #[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn the_operator_killed_ten_times_during_a_scale_out_finishes_it() {
-    let Some(world) = World::new("operator-dies") else { return };
+    let world = World::on_rig("operator-dies");
     world.create("cache", "shards: 3\nreplicasPerShard: 1");
     let password = world.password("cache");
     let load = Load::start(&world, "cache", 6);
