@@ -4,7 +4,7 @@
 //! context. Start every program with [`command`].
 
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -25,8 +25,12 @@ pub fn name() -> String {
 /// A command for which the chosen context is the current one, as it is for its child processes.
 pub fn command(program: &str) -> Command {
     static KUBECONFIG: OnceLock<OsString> = OnceLock::new();
+    command_with(program, KUBECONFIG.get_or_init(pinned_kubeconfig))
+}
+
+fn command_with(program: &str, kubeconfig: &OsStr) -> Command {
     let mut command = Command::new(program);
-    command.env("KUBECONFIG", KUBECONFIG.get_or_init(pinned_kubeconfig));
+    command.env("KUBECONFIG", kubeconfig);
     // These override the kubeconfig, or are a client's fallback when it cannot be loaded.
     let overrides = ["HELM_KUBE", "KUBERNETES_", "KUBE_RS_"];
     for (variable, _) in env::vars_os() {
@@ -41,15 +45,6 @@ pub fn command(program: &str) -> Command {
 /// that field from the first file that has it, so no credential needs to be copied.
 fn pinned_kubeconfig() -> OsString {
     let name = name();
-    // kubectl answers this from the files alone.
-    let known = Command::new("kubectl").args(["config", "get-contexts", "-o=name"]).output();
-    let known = known.unwrap_or_else(|error| panic!("kubectl is needed on PATH: {error}"));
-    let known = String::from_utf8_lossy(&known.stdout);
-    assert!(
-        known.lines().any(|context| context == name),
-        "HOLDFAST_E2E_CONTEXT is {name:?}, but `kubectl config get-contexts` has no such context"
-    );
-
     let mut hash = DefaultHasher::new();
     name.hash(&mut hash);
     let pin = env::current_exe().unwrap().with_extension(format!("{:x}.json", hash.finish()));
@@ -61,5 +56,16 @@ fn pinned_kubeconfig() -> OsString {
 
     let files = env::var_os("KUBECONFIG").filter(|files| !files.is_empty());
     let files = files.unwrap_or_else(|| env::home_dir().unwrap().join(".kube/config").into());
-    env::join_paths([pin].into_iter().chain(env::split_paths(&files))).unwrap()
+    let files = env::join_paths([pin].into_iter().chain(env::split_paths(&files))).unwrap();
+
+    // Pinned as well: some builds of kubectl ask the current context for its version first.
+    let known =
+        command_with("kubectl", &files).args(["config", "get-contexts", "-o=name"]).output();
+    let known = known.unwrap_or_else(|error| panic!("kubectl is needed on PATH: {error}"));
+    let known = String::from_utf8_lossy(&known.stdout);
+    assert!(
+        known.lines().any(|context| context == name),
+        "HOLDFAST_E2E_CONTEXT is {name:?}, but `kubectl config get-contexts` has no such context"
+    );
+    files
 }
