@@ -22,10 +22,10 @@ use ::kube::ResourceExt;
 use futures::stream::{self, StreamExt};
 
 use crate::api::{Carried, RedisClusterStatus};
-use crate::observe::Seen;
+use crate::observe::Observation;
 use crate::plan::{Plan, Step};
 use crate::report::{Outcome, Report};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::lease::LeaseError;
 use crate::runtime::link::LinkError;
@@ -127,21 +127,21 @@ const NODES_AT_ONCE: usize = 64;
 
 /// When a cluster's status was last written, and whether there is more to tell.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct PublishState {
     at: Option<Instant>,
     /// Figures have changed since; the next pass shall come soon.
     pub pending: bool,
 }
 
 /// Carries out a plan: what is for the API server in order, what is for nodes at the same time.
-pub async fn act(world: &World, seen: &Seen, plan: &Plan) -> Outcome {
+pub async fn act(ctx: &OperatorContext, observation: &Observation, plan: &Plan) -> Outcome {
     let mut outcome = Outcome::default();
     let mut rest = plan.steps.as_slice();
     while let Some(first) = rest.first() {
         let for_nodes = rest.iter().take_while(|step| effect::is_for_nodes(step)).count();
         let (batch, later) = rest.split_at(for_nodes.max(1));
         rest = later;
-        let failures = carry_out(world, seen, batch).await;
+        let failures = carry_out(ctx, observation, batch).await;
         for (step, failures) in batch.iter().zip(failures) {
             match failures {
                 None => outcome.done.push(step.clone()),
@@ -157,19 +157,24 @@ pub async fn act(world: &World, seen: &Seen, plan: &Plan) -> Outcome {
 
 /// Carries out steps at the same time; each node hears what is for it in order. Gives for each
 /// step why it failed.
-async fn carry_out(world: &World, seen: &Seen, steps: &[Step]) -> Vec<Option<String>> {
+async fn carry_out(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    steps: &[Step],
+) -> Vec<Option<String>> {
     let mut by_pod: BTreeMap<Option<String>, Vec<(usize, Effect)>> = BTreeMap::new();
     let mut tried = vec![0; steps.len()];
     for (index, step) in steps.iter().enumerate() {
-        for effect in effect::in_words(step, &seen.object) {
+        for effect in effect::effects_of(step, &observation.object) {
             tried[index] += 1;
             by_pod.entry(effect.pod()).or_default().push((index, effect));
         }
     }
-    let told = by_pod.into_values().map(|effects| tell_one(world, seen, effects));
-    let told: Vec<_> = stream::iter(told).buffer_unordered(NODES_AT_ONCE).collect().await;
+    let published =
+        by_pod.into_values().map(|effects| perform_on_target(ctx, observation, effects));
+    let published: Vec<_> = stream::iter(published).buffer_unordered(NODES_AT_ONCE).collect().await;
     let mut failures: Vec<Vec<String>> = vec![Vec::new(); steps.len()];
-    for (index, why) in told.into_iter().flatten() {
+    for (index, why) in published.into_iter().flatten() {
         failures[index].push(why);
     }
     let outcome = steps.iter().zip(tried).zip(failures).map(|((step, tried), failures)| {
@@ -182,9 +187,9 @@ async fn carry_out(world: &World, seen: &Seen, steps: &[Step]) -> Vec<Option<Str
 
 /// Performs the effects on one node, or on the API server, in order. A node that does not answer
 /// one is not asked for the rest. Gives what failed, by the index of its step.
-async fn tell_one(
-    world: &World,
-    seen: &Seen,
+async fn perform_on_target(
+    ctx: &OperatorContext,
+    observation: &Observation,
     effects: Vec<(usize, Effect)>,
 ) -> Vec<(usize, String)> {
     let mut failed = Vec::new();
@@ -198,7 +203,7 @@ async fn tell_one(
             failed.push((index, "the node did not answer just now".to_owned()));
             continue;
         }
-        if let Err(e) = perform(world, seen, &effect).await {
+        if let Err(e) = perform(ctx, observation, &effect).await {
             is_dumb = matches!(
                 &e,
                 ActError::Node { source: LinkError::Deadline(_) | LinkError::Broken { .. }, .. }
@@ -213,43 +218,46 @@ async fn tell_one(
 ///
 /// # Errors
 /// When the status could not be written. A lost event changes nothing and is only logged.
-pub async fn tell(
-    world: &World,
-    seen: &Seen,
+pub async fn publish(
+    ctx: &OperatorContext,
+    observation: &Observation,
     done: &[Step],
     report: Report,
-    told: &mut Told,
+    published: &mut PublishState,
 ) -> Result<(), ActError> {
     let mut status = report.status;
     keep_recorded(&mut status, done);
-    count_losses(world, seen, done);
+    count_losses(ctx, observation, done);
     for event in report.events {
-        if let Err(e) = perform(world, seen, &Effect::Publish(event)).await {
+        if let Err(e) = perform(ctx, observation, &Effect::Publish(event)).await {
             tracing::warn!(error = %e, "An event could not be published.");
         }
     }
-    let stands =
-        world.shelves.clusters.get(&seen.key, &seen.key.name).unwrap_or(seen.object.clone());
-    told.pending = !is_worth_telling(stands.status.as_ref(), &status, told.at);
-    if told.pending || stands.status.as_ref() == Some(&status) {
+    let stands = ctx
+        .shelves
+        .clusters
+        .get(&observation.key, &observation.key.name)
+        .unwrap_or(observation.object.clone());
+    published.pending = !needs_write(stands.status.as_ref(), &status, published.at);
+    if published.pending || stands.status.as_ref() == Some(&status) {
         return Ok(());
     }
-    told.at = Some(Instant::now());
-    perform(world, seen, &Effect::Status(Box::new(status))).await
+    published.at = Some(Instant::now());
+    perform(ctx, observation, &Effect::Status(Box::new(status))).await
 }
 
-fn count_losses(world: &World, seen: &Seen, done: &[Step]) {
+fn count_losses(ctx: &OperatorContext, observation: &Observation, done: &[Step]) {
     let lost = done.iter().map(|step| match step {
         Step::AddSlots { slots, lost: true, .. } => u64::from(slots.len()),
         _ => 0,
     });
-    let ClusterKey { namespace, name } = seen.key.clone();
-    world.metrics.slots_lost.get_or_create(&ClusterLabels { namespace, name }).inc_by(lost.sum());
+    let ClusterKey { namespace, name } = observation.key.clone();
+    ctx.metrics.slots_lost.get_or_create(&ClusterLabels { namespace, name }).inc_by(lost.sum());
 }
 
 /// Figures that move (lag, keys, bytes, progress) are told once a second; a condition that turns
 /// is told at once. What is as it stands is never told again.
-fn is_worth_telling(
+fn needs_write(
     stands: Option<&RedisClusterStatus>,
     status: &RedisClusterStatus,
     last_at: Option<Instant>,
@@ -279,17 +287,21 @@ fn keep_recorded(status: &mut RedisClusterStatus, done: &[Step]) {
 }
 
 /// The one place through which every effect on the world goes.
-async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Result<(), ActError> {
-    let result = if world.leadership.is_valid() {
+async fn perform(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    effect: &Effect,
+) -> Result<(), ActError> {
+    let result = if ctx.leadership.is_valid() {
         match effect {
-            Effect::Order(order) => nodes::order(world, seen, order).await,
-            other => kube::perform(world, seen, other).await,
+            Effect::NodeCommand(order) => nodes::send(ctx, observation, order).await,
+            other => kube::perform(ctx, observation, other).await,
         }
     } else {
         Err(ActError::NotLeading)
     };
-    let namespace = seen.object.namespace().unwrap_or_default();
-    let cluster = seen.object.name_any();
+    let namespace = observation.object.namespace().unwrap_or_default();
+    let cluster = observation.object.name_any();
     match (&result, effect) {
         (Ok(()), Effect::Status(_) | Effect::Publish(_)) => {
             tracing::debug!(namespace, cluster, "Done: {}.", effect.in_prose());
@@ -301,7 +313,7 @@ async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Result<(), ActE
         effect: effect.name().to_owned(),
         result: if result.is_ok() { "ok" } else { "error" }.to_owned(),
     };
-    world.metrics.effects.get_or_create(&labels).inc();
+    ctx.metrics.effects.get_or_create(&labels).inc();
     result
 }
 
@@ -320,10 +332,10 @@ mod tests {
         let just_now = Some(Instant::now());
         let long_ago = Instant::now().checked_sub(2 * FIGURES_EVERY);
         let stands = status("Scaling", 100);
-        assert!(!is_worth_telling(Some(&stands), &status("Scaling", 90), just_now));
-        assert!(is_worth_telling(Some(&stands), &status("Scaling", 90), long_ago));
-        assert!(is_worth_telling(Some(&stands), &status("Ready", 0), just_now));
-        assert!(is_worth_telling(None, &stands, just_now));
+        assert!(!needs_write(Some(&stands), &status("Scaling", 90), just_now));
+        assert!(needs_write(Some(&stands), &status("Scaling", 90), long_ago));
+        assert!(needs_write(Some(&stands), &status("Ready", 0), just_now));
+        assert!(needs_write(None, &stands, just_now));
     }
 
     #[test]

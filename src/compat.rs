@@ -10,6 +10,14 @@ pub(crate) mod root {
     pub use crate::runtime::{self as world, link, logging as log, metrics, terminal};
 }
 
+pub(crate) mod validate {
+    pub use crate::validate::{DefaultImage as OpenImage, validate_partially as sift};
+}
+
+pub(crate) mod plan {
+    pub use crate::plan::plan_for_invalid_spec as rescue;
+}
+
 pub(crate) mod resources {
     pub use crate::api::SecretPurpose;
 }
@@ -20,12 +28,28 @@ pub(crate) mod facts {
 
 #[cfg(feature = "client")]
 pub(crate) mod observe {
-    pub use crate::runtime::cache as watch;
+    pub use crate::observe::{ClusterHistory as Memory, Observation as Seen};
+
+    /// Now `runtime::cache`.
+    pub mod watch {
+        pub use crate::runtime::cache::{Cache as Shelf, Caches as Shelves, *};
+    }
 }
 
 #[cfg(feature = "client")]
 pub(crate) mod act {
+    pub use crate::act::{PublishState as Told, publish as tell};
     pub use crate::runtime::events::Events;
+}
+
+#[cfg(feature = "client")]
+pub(crate) mod effect {
+    pub use crate::act::effect::{NodeCommand as Order, effects_of as in_words};
+}
+
+#[cfg(feature = "client")]
+pub(crate) mod runtime {
+    pub use crate::runtime::OperatorContext as World;
 }
 
 #[cfg(feature = "client")]
@@ -35,5 +59,20 @@ pub(crate) mod controller {
 
 #[cfg(feature = "local")]
 pub(crate) mod local {
-    pub use crate::local::bootstrap as world;
+    /// Now `local::bootstrap`.
+    pub mod world {
+        pub use crate::local::bootstrap::{
+            empty_store, reset_pods as forget_lives, seed_objects as furnish,
+        };
+    }
+}
+
+#[cfg(feature = "local")]
+pub(crate) mod http {
+    pub use crate::local::http::Server as Door;
+}
+
+#[cfg(feature = "local")]
+pub(crate) mod progress {
+    pub use crate::local::progress::current as look;
 }

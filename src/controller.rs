@@ -22,8 +22,8 @@ use kube::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::runtime::World;
-use crate::runtime::cache::{FirstLists, Shelves, start};
+use crate::runtime::OperatorContext;
+use crate::runtime::cache::{Caches, FirstLists, start};
 use crate::runtime::events::Events;
 use crate::runtime::lease;
 use crate::runtime::link::Links;
@@ -100,7 +100,7 @@ pub async fn run(
 ) -> Result<(), ControllerError> {
     let metrics = Arc::new(Metrics::default());
     let mut tasks = JoinSet::new();
-    tasks.spawn(allocator::give_back());
+    tasks.spawn(allocator::trim_periodically());
     if let Some(address) = options.http_address {
         let listener = http::listen(address)
             .await
@@ -124,14 +124,14 @@ pub async fn run(
         metrics.forget_all();
         match ended {
             Some(why) => tracing::warn!(error = %why, "This operator no longer leads."),
-            None => give_back(&leadership).await,
+            None => release_lease(&leadership).await,
         }
     }
     tracing::info!("The operator has stopped.");
     Ok(())
 }
 
-async fn give_back(leadership: &lease::Leadership) {
+async fn release_lease(leadership: &lease::Leadership) {
     match tokio::time::timeout(RELEASE_DEADLINE, leadership.release()).await {
         Ok(Ok(())) => tracing::info!("The Lease was given back."),
         Ok(Err(e)) => tracing::warn!(error = %e, "The Lease could not be given back."),
@@ -146,7 +146,7 @@ async fn lead(
     metrics: &Arc<Metrics>,
     leadership: &Arc<lease::Leadership>,
 ) {
-    let shelves = Arc::new(Shelves::default());
+    let shelves = Arc::new(Caches::default());
     let (wake, woken) = mpsc::unbounded_channel();
     let mut watches = JoinSet::new();
     let namespaces = match &options.namespaces {
@@ -155,7 +155,7 @@ async fn lead(
     };
     let watch = |namespace| start(client, namespace, &shelves, &wake, &mut watches);
     let lists: Vec<FirstLists> = namespaces.into_iter().map(watch).collect();
-    let world = Arc::new(World {
+    let ctx = Arc::new(OperatorContext {
         client: client.clone(),
         shelves,
         links: Arc::new(Links::new(wake.clone())),
@@ -167,7 +167,7 @@ async fn lead(
         wake,
     });
     tokio::select! {
-        () = clusters::keep_all(&world, &lists, woken) => {}
+        () = clusters::reconcile_all(&ctx, &lists, woken) => {}
         _ = watches.join_next() => {
             tracing::error!("A watch has ended, which it never should; starting anew.");
         }

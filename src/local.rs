@@ -142,7 +142,7 @@ async fn show(kubernetes: &Kubernetes) {
     let mut told = false;
     loop {
         changes.mark_unchanged();
-        let progress = progress::look(&kubernetes.api);
+        let progress = progress::current(&kubernetes.api);
         if !told {
             printer.show(&progress.line);
         }
@@ -265,14 +265,14 @@ impl Kubernetes {
         kubeconfig::write_private(&file, content.as_bytes()).map_err(at(&file))?;
 
         let settings = kubelet::Settings { node_program, folder: folder.path.clone() };
-        let door = http::Door {
+        let server = http::Server {
             api: api.clone(),
             token: credentials.token.clone(),
             logs: settings.logs(),
         };
         let (stop_kubelet, stopped) = watch::channel(false);
         let mut tasks = vec![
-            tokio::spawn(http::serve(listener, credentials.tls.clone(), Arc::new(door))),
+            tokio::spawn(http::serve(listener, credentials.tls.clone(), Arc::new(server))),
             tokio::spawn(stateful_set::run(api.clone())),
         ];
         if !folder.temporary {
@@ -319,12 +319,12 @@ fn open_store(folder: &Folder) -> Result<holdfast_api_store::ApiStore, LocalErro
             let saved = serde_json::from_slice(&saved)
                 .map_err(|e| at(&file)(io::Error::new(io::ErrorKind::InvalidData, e)))?;
             store.restore(&saved, now_ms());
-            bootstrap::forget_lives(&mut store, now_ms())?;
+            bootstrap::reset_pods(&mut store, now_ms())?;
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => return Err(at(&file)(e)),
     }
-    bootstrap::furnish(&mut store, now_ms())?;
+    bootstrap::seed_objects(&mut store, now_ms())?;
     Ok(store)
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Objects come from the watches' copy (`watch.rs`), Secrets and Kubernetes nodes by name
 //! (`kube.rs`), the nodes' own views by asking all of them at once (`nodes.rs`). What must outlive
-//! a pass, such as since when a node is silent, is in [`Memory`] (`history.rs`); an operator that
+//! a pass, such as since when a node is silent, is in [`ClusterHistory`] (`history.rs`);
+//! an operator that
 //! starts anew starts with an empty one, so it may only ever make the operator slower, not bolder.
 //!
 //! Not known here: the wish, and what any fact means.
@@ -15,7 +16,7 @@ mod obstacles;
 mod ownership;
 mod references;
 
-pub use history::Memory;
+pub use history::ClusterHistory;
 pub use nodes::endpoint;
 pub use ownership::check_names;
 
@@ -27,16 +28,16 @@ use crate::api::{Carried, FINALIZER, RedisCluster, SecretKey, SecretPurpose};
 use crate::facts::{NodeView, Observed, PodFact};
 use crate::resources::{Kind, users_name};
 use crate::runtime::cache::ClusterKey;
-use crate::runtime::{World, now_ms};
+use crate::runtime::{OperatorContext, now_ms};
 
 #[doc(hidden)]
 pub use crate::compat::observe::*;
 
 /// For so long after a node has fallen silent a failover may be under way.
-const HURRY_MS: u64 = 5000;
+const FAILOVER_WINDOW_MS: u64 = 5000;
 
 /// What came of a pass.
-pub struct Seen {
+pub struct Observation {
     /// Which cluster.
     pub key: ClusterKey,
     /// The object, with its wish and its last status.
@@ -47,7 +48,7 @@ pub struct Seen {
     pub control_password: Option<String>,
 }
 
-impl Seen {
+impl Observation {
     /// The highest fencing token that a node has seen.
     pub fn highest_token(&self) -> u64 {
         let states = self.observed.pods.iter().filter_map(|pod| pod.view.state());
@@ -86,12 +87,12 @@ pub enum ObserveError {
 /// # Errors
 /// When the API server cannot be asked; silent nodes are no error but a fact.
 pub async fn observe(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
-    memory: &mut Memory,
-) -> Result<Option<Seen>, ObserveError> {
-    let Some(object) = world.shelves.clusters.get(key, &key.name) else { return Ok(None) };
-    memory.belong_to(object.uid().unwrap_or_default());
+    history: &mut ClusterHistory,
+) -> Result<Option<Observation>, ObserveError> {
+    let Some(object) = ctx.shelves.clusters.get(key, &key.name) else { return Ok(None) };
+    history.belong_to(object.uid().unwrap_or_default());
     let deleted_at = object.metadata.deletion_timestamp.as_ref();
     let mut observed = Observed {
         at_ms: now_ms(),
@@ -100,16 +101,16 @@ pub async fn observe(
         deleting: deleted_at.is_some(),
         deleting_for_ms: deleted_at.map_or(0, |at| now_ms() - at.0.as_millisecond()),
         has_finalizer: object.finalizers().iter().any(|f| f == FINALIZER),
-        stateful_sets: kube::stateful_sets(&world.shelves, key, &object),
-        pods: kube::pods(&world.shelves, key),
-        volumes: kube::volumes(&world.shelves, key),
-        objects: kube::objects(&world.shelves, key, &object),
+        stateful_sets: kube::stateful_sets(&ctx.shelves, key, &object),
+        pods: kube::pods(&ctx.shelves, key),
+        volumes: kube::volumes(&ctx.shelves, key),
+        objects: kube::objects(&ctx.shelves, key, &object),
         ..Observed::default()
     };
-    if world.shelves.take_written(key) {
-        memory.outdate_unwatched();
+    if ctx.shelves.take_written(key) {
+        history.outdate_unwatched();
     }
-    let passwords = kube::secrets(world, key, &object, memory).await?;
+    let passwords = kube::secrets(ctx, key, &object, history).await?;
     let control_password = passwords.of(SecretPurpose::Internal).map(references::control_password);
     let made = SecretPurpose::DefaultUser;
     if let Some(password) = passwords.of(made) {
@@ -117,32 +118,32 @@ pub async fn observe(
         observed.passwords.insert(reference, references::digest(password.as_bytes()));
     }
     observed.objects.extend(passwords.facts);
-    references::observe(world, key, &object, memory, &mut observed).await?;
+    references::observe(ctx, key, &object, history, &mut observed).await?;
     // A password may come from a Secret that a user has made. The users' Secret is written to.
     let users = users_name(&key.name);
     observed.objects.retain(|fact| {
         fact.kind != Kind::Secret || fact.name != users || !fact.applied_hash.is_empty()
     });
     if let Some(password) = &control_password {
-        nodes::ask_all(world, key, &mut observed.pods, password, memory).await;
+        nodes::ask_all(ctx, key, &mut observed.pods, password, history).await;
     }
-    observed.certificate = references::certificate(key, &object.spec, memory, &observed);
+    observed.certificate = references::certificate(key, &object.spec, history, &observed);
     // No failover waits for what can as well be read later.
     let is_just_silent =
-        |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..HURRY_MS });
+        |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..FAILOVER_WINDOW_MS });
     let has_time = !observed.pods.iter().any(is_just_silent);
-    observed.obstacles = memory.obstacles.look(world, key, &observed, has_time).await;
+    observed.obstacles = history.obstacles.refresh(ctx, key, &observed, has_time).await;
     if has_time {
-        memory.add_ons.look(world, key, &object).await;
-        kube::learn_zones(world, &observed.pods, memory).await;
+        history.add_ons.refresh(ctx, key, &object).await;
+        kube::learn_zones(ctx, &observed.pods, history).await;
     }
     for pod in observed.pods.iter_mut().filter(|pod| pod.zone.is_empty()) {
-        pod.zone = memory.zones.get(&pod.machine).cloned().unwrap_or_default();
+        pod.zone = history.zones.get(&pod.machine).cloned().unwrap_or_default();
     }
-    observed.objects.extend_from_slice(&memory.add_ons.facts);
+    observed.objects.extend_from_slice(&history.add_ons.facts);
     observed.objects.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
-    let ended = kube::ended_pods(&world.shelves, key);
-    memory.digest(&mut observed, ended);
-    observed.machines = kube::machines(world, &observed).await;
-    Ok(Some(Seen { key: key.clone(), object, observed, control_password }))
+    let ended = kube::ended_pods(&ctx.shelves, key);
+    history.digest(&mut observed, ended);
+    observed.machines = kube::machines(ctx, &observed).await;
+    Ok(Some(Observation { key: key.clone(), object, observed, control_password }))
 }

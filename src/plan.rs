@@ -42,6 +42,9 @@ use context::Context;
 use crate::facts::Observed;
 use crate::validate::ValidatedCluster;
 
+#[doc(hidden)]
+pub use crate::compat::plan::*;
+
 /// What to do, and what to wait for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
@@ -103,9 +106,9 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
         rollout::rollout(&context, !memory.stops_switchovers, &mut plan);
     }
     fence::fence(&context, &mut plan);
-    switchover::wished_primary(&context, &mut plan);
+    switchover::requested_switchover(&context, &mut plan);
     spread::spread(&context, &mut plan);
-    external::tell_addresses(&context, &mut plan);
+    external::announce_addresses(&context, &mut plan);
     presence::nudge_slow_starts(&context, &mut plan);
     presence::label_roles(&context, &mut plan);
     plan.waiting_on.sort();
@@ -115,7 +118,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
 
 /// What is done although the wish is invalid: a dead primary is replaced, a deleted object is let
 /// go, and nothing else. A mistyped option must not cost a cluster that cannot elect its failover.
-pub fn rescue(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
+pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let mut plan = Plan::default();
     if cluster.paused || observed.deleting && deletion::delete(cluster, observed, &mut plan) {
         return plan;

@@ -35,11 +35,11 @@ struct Cli {
     #[command(subcommand)]
     command: Command,
     #[command(flatten)]
-    place: Place,
+    global: GlobalOptions,
 }
 
 #[derive(Args)]
-struct Place {
+struct GlobalOptions {
     /// Namespace; default: the one of the kubeconfig's context.
     #[arg(short, long, global = true)]
     namespace: Option<String>,
@@ -138,7 +138,7 @@ enum Command {
         /// Name of the cluster.
         name: String,
         #[command(flatten)]
-        wish: logs::Wish,
+        options: logs::LogOptions,
     },
     /// A prompt at a node, or one command; finds the node of a key by itself.
     Cli {
@@ -170,7 +170,7 @@ enum Command {
         #[arg(long, conflicts_with = "name", value_name = "HOST:PORT")]
         address: Option<String>,
         #[command(flatten)]
-        door: connection::Wish,
+        connect: connection::ConnectOptions,
     },
 }
 
@@ -182,7 +182,7 @@ struct Wait {
 }
 
 impl Wait {
-    fn patience(&self) -> Duration {
+    fn duration(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }
 }
@@ -221,20 +221,21 @@ struct Session {
 }
 
 impl Session {
-    async fn open(place: &Place) -> Result<Self, PluginError> {
+    async fn open(global: &GlobalOptions) -> Result<Self, PluginError> {
         let options =
-            KubeConfigOptions { context: place.context.clone(), ..KubeConfigOptions::default() };
-        let config = if place.context.is_some() {
+            KubeConfigOptions { context: global.context.clone(), ..KubeConfigOptions::default() };
+        let config = if global.context.is_some() {
             Config::from_kubeconfig(&options).await.map_err(|e| PluginError::Config(e.to_string()))
         } else {
             Config::infer().await.map_err(|e| PluginError::Config(e.to_string()))
         }?;
-        let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
+        let namespace =
+            global.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = Client::try_from(config).map_err(|e| PluginError::Config(e.to_string()))?;
         let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let colours = io::stdout().is_terminal() && !is_plain;
-        let context = place.context.clone();
-        Ok(Self { client, namespace, context, output: place.output, colours })
+        let context = global.context.clone();
+        Ok(Self { client, namespace, context, output: global.output, colours })
     }
 
     fn clusters(&self) -> Api<RedisCluster> {
@@ -296,11 +297,11 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(cli: Cli) -> Result<(), PluginError> {
-    if let Command::Verify { address: Some(address), door, .. } = &cli.command {
-        let views = verify::of_address(address, door).await?;
-        return verify::tell(&views, cli.place.output == Output::Json);
+    if let Command::Verify { address: Some(address), connect, .. } = &cli.command {
+        let views = verify::of_address(address, connect).await?;
+        return verify::print_comparison(&views, cli.global.output == Output::Json);
     }
-    let session = Session::open(&cli.place).await?;
+    let session = Session::open(&cli.global).await?;
     match cli.command {
         Command::Status { name, all_namespaces, verbose } => {
             show_status(&session, name, all_namespaces, verbose).await
@@ -316,13 +317,13 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             Ok(())
         }
         Command::Failover { name, pod, wait } => {
-            operations::failover(&session, &name, &pod, wait.patience()).await
+            operations::failover(&session, &name, &pod, wait.duration()).await
         }
         Command::Restart { name, wait } => {
-            operations::restart(&session, &name, wait.patience()).await
+            operations::restart(&session, &name, wait.duration()).await
         }
         Command::Approve { name, wait } => {
-            operations::approve(&session, &name, wait.patience()).await
+            operations::approve(&session, &name, wait.duration()).await
         }
         Command::Fence { name, pod } => operations::fence(&session, &name, &pod, true).await,
         Command::Unfence { name, pod } => operations::fence(&session, &name, &pod, false).await,
@@ -335,9 +336,9 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             Ok(())
         }
         Command::Rebalance { name, wait, .. } => {
-            operations::rebalance(&session, &name, wait.patience()).await
+            operations::rebalance(&session, &name, wait.duration()).await
         }
-        Command::Logs { name, wish } => logs::show(&session, &name, &wish).await,
+        Command::Logs { name, options } => logs::show(&session, &name, &options).await,
         Command::Cli { name, pod, words } => {
             cli::open(&session, &name, pod.as_deref(), &words).await
         }
@@ -346,7 +347,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Verify { name, .. } => {
             let cluster = session.cluster(&name.unwrap_or_default()).await?;
             let views = verify::of_cluster(&session, &cluster).await?;
-            verify::tell(&views, session.output == Output::Json)
+            verify::print_comparison(&views, session.output == Output::Json)
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::plan::{Plan, Step, memory, slots_text};
 use crate::resources::{CLIENT_PORT, TLS_PORT, revision};
 use crate::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
-use incidents::History;
+use incidents::IncidentLog;
 
 /// Shards that a status names one by one.
 const SHARDS_NAMED_MAX: u16 = 100;
@@ -68,7 +68,7 @@ pub fn report(
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
     let memory = memory::settings(cluster, observed);
-    let history = History::new(object, observed, &topology, outcome);
+    let history = IncidentLog::new(object, observed, &topology, outcome);
     let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
@@ -97,7 +97,7 @@ pub fn report(
     let is_new = |message: &String| standing.conditions.iter().all(|old| old.message != *message);
     let conflicts = facts.name_conflicts().filter(is_new);
     let incidents = history.write(&mut status);
-    keep_lively_figures(&standing, &mut status);
+    keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
     events.extend(incidents);
     events.extend(conflicts.map(|message| events::note(true, "NameConflict", message)));
@@ -180,7 +180,7 @@ pub fn report_invalid(
             (existing_shards(observed) as u16, pods.saturating_sub(1));
         let stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
         let memory = memory::settings(&stands, observed);
-        let history = History::new(object, observed, &topology, outcome);
+        let history = IncidentLog::new(object, observed, &topology, outcome);
         let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
         verdicts.extend(conditions::OF_HEALTH.map(|kind| facts.judge(kind)));
         // Such a plan does not look for every risk: that it names none is no news.
@@ -192,7 +192,7 @@ pub fn report_invalid(
     let judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
     status.conditions.retain(|old| judged.iter().all(|new| new.type_ != old.type_));
     status.conditions.splice(0..0, judged);
-    keep_lively_figures(&standing, &mut status);
+    keep_volatile_figures(&standing, &mut status);
     let events = [events::events(&standing, &status, outcome), incidents].concat();
     Report { status, events }
 }
@@ -322,7 +322,7 @@ fn describe_revisions(
 }
 
 /// Keys and bytes change with every command: small changes alone are no reason to write.
-fn keep_lively_figures(standing: &RedisClusterStatus, status: &mut RedisClusterStatus) {
+fn keep_volatile_figures(standing: &RedisClusterStatus, status: &mut RedisClusterStatus) {
     let mut kept = status.clone();
     for shard in &mut kept.shard_status {
         let old = standing.shard_status.iter().find(|old| old.id == shard.id);

@@ -16,18 +16,21 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use kube::Client;
 
 use crate::validate::Defaults;
-use cache::{ClusterKey, Shelves};
+use cache::{Caches, ClusterKey};
 use events::Events;
 use lease::Leadership;
 use link::Links;
 use metrics::Metrics;
 
+#[doc(hidden)]
+pub use crate::compat::runtime::*;
+
 /// Everything that the operator reaches the world through.
-pub struct World {
+pub struct OperatorContext {
     /// The API server.
     pub client: Client,
     /// What the watches have brought.
-    pub shelves: Arc<Shelves>,
+    pub shelves: Arc<Caches>,
     /// Connections to nodes.
     pub links: Arc<Links>,
     /// The right to change anything, and the token that proves it.

@@ -23,6 +23,9 @@ mod pod_template;
 mod sizes;
 
 pub use options::EngineOptions;
+
+#[doc(hidden)]
+pub use crate::compat::validate::*;
 pub(crate) use sizes::{AUTO_PERCENT, SAFE_PERCENT, percent_of};
 
 /// What the operator was started with and an object may leave out.
@@ -41,7 +44,7 @@ pub struct Defaults {
 /// Images as `repository:tag` for a wish that names none. A new operator brings a new one, and must
 /// not replace pods by that alone: only a restart that is asked for takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OpenImage {
+pub struct DefaultImage {
     /// That which the pods were made with.
     pub now: String,
     /// That which a restart would take.
@@ -68,7 +71,7 @@ pub struct ValidatedCluster {
     /// Image reference.
     pub image: String,
     /// What is taken where the wish leaves the image open.
-    pub open_image: OpenImage,
+    pub open_image: DefaultImage,
     /// When the image is pulled.
     pub pull_policy: PullPolicy,
     /// Secrets with credentials for the registry.
@@ -206,12 +209,15 @@ pub fn validate(
     object: &RedisCluster,
     defaults: &Defaults,
 ) -> Result<ValidatedCluster, Vec<InvalidSpec>> {
-    let (cluster, faults) = sift(object, defaults);
+    let (cluster, faults) = validate_partially(object, defaults);
     if faults.is_empty() { Ok(cluster) } else { Err(faults) }
 }
 
 /// The faults of an object, and the rest of it. With any fault nothing may be rendered from that.
-pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Vec<InvalidSpec>) {
+pub fn validate_partially(
+    object: &RedisCluster,
+    defaults: &Defaults,
+) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let mut faults = Faults::default();
     violated_rules(object, None).for_each(|rule| faults.add(rule.path, rule.message));
     let spec = &object.spec;
@@ -222,7 +228,7 @@ pub fn sift(object: &RedisCluster, defaults: &Defaults) -> (ValidatedCluster, Ve
     check_users(&spec.auth.users, &mut faults);
     pod_template::check(&spec.pod_template, &mut faults);
     let uid = object.metadata.uid.clone().unwrap_or_default();
-    let open_image = OpenImage::of(object, defaults);
+    let open_image = DefaultImage::of(object, defaults);
     let cluster = ValidatedCluster {
         name: object.metadata.name.clone().unwrap_or_default(),
         namespace: object.metadata.namespace.clone().unwrap_or_default(),
@@ -397,7 +403,7 @@ fn check_users(users: &[User], faults: &mut Faults) {
     }
 }
 
-impl OpenImage {
+impl DefaultImage {
     fn of(object: &RedisCluster, defaults: &Defaults) -> Self {
         let after_restart = format!("{}:{}", defaults.node_repository, defaults.node_tag);
         let carried = Carried::from_status(object.status.as_ref());

@@ -13,6 +13,9 @@ use crate::plan::{Address, FailoverMode, SlotRepair, Step};
 use crate::report::EventNote;
 use crate::resources::{EXTERNAL_PORT, Kind, Object};
 
+#[doc(hidden)]
+pub use crate::compat::effect::*;
+
 /// One request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
@@ -68,7 +71,7 @@ pub enum Effect {
     /// An event.
     Publish(EventNote),
     /// A command to a node.
-    Order(Order),
+    NodeCommand(NodeCommand),
 }
 
 /// What can be deleted.
@@ -112,7 +115,7 @@ impl Deleted {
 
 /// A command to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Order {
+pub struct NodeCommand {
     /// Who is told.
     pub at: Address,
     /// The command, word by word.
@@ -135,14 +138,14 @@ impl Effect {
             Self::Annotate(..) => "Annotate",
             Self::Status(_) => "Status",
             Self::Publish(_) => "Publish",
-            Self::Order(_) => "Order",
+            Self::NodeCommand(_) => "Order",
         }
     }
 
     /// The pod whose node is told something.
     pub fn pod(&self) -> Option<String> {
         match self {
-            Self::Order(order) => Some(order.at.pod.clone()),
+            Self::NodeCommand(order) => Some(order.at.pod.clone()),
             _ => None,
         }
     }
@@ -161,7 +164,7 @@ impl Effect {
             Self::Annotate(name, Some(value)) => format!("set the annotation {name} to {value}"),
             Self::Status(_) => "write the status".to_owned(),
             Self::Publish(event) => format!("publish the event {}", event.reason),
-            Self::Order(order) => {
+            Self::NodeCommand(order) => {
                 format!("tell {} to {}", order.at.pod, shortened(&order.words.join(" ")))
             }
         }
@@ -177,7 +180,7 @@ fn shortened(words: &str) -> String {
 }
 
 /// The effects of a step. They may be performed at the same time.
-pub fn in_words(step: &Step, object: &Arc<RedisCluster>) -> Vec<Effect> {
+pub fn effects_of(step: &Step, object: &Arc<RedisCluster>) -> Vec<Effect> {
     match step {
         Step::Record(carried) => vec![Effect::Status(Box::new(recorded(object, carried)))],
         Step::AddFinalizer => vec![finalizers(object, true)],
@@ -201,24 +204,28 @@ pub fn in_words(step: &Step, object: &Arc<RedisCluster>) -> Vec<Effect> {
             vec![Effect::Grow { claim: name.clone(), uid: uid.clone(), size: size.clone() }]
         }
         Step::DeleteVolume { name, uid } => vec![delete(Deleted::Volume, name, uid)],
-        _ => orders(step),
+        _ => node_commands(step),
     }
 }
 
 /// Whether a step is told to nodes, and not to the API server.
 pub fn is_for_nodes(step: &Step) -> bool {
-    !orders(step).is_empty()
+    !node_commands(step).is_empty()
 }
 
-fn orders(step: &Step) -> Vec<Effect> {
+fn node_commands(step: &Step) -> Vec<Effect> {
     match step {
-        Step::Adopt { on, former } => vec![order(on, &["HOLDFAST", "ADOPT", former])],
+        Step::Adopt { on, former } => vec![command(on, &["HOLDFAST", "ADOPT", former])],
         Step::Meet { on, other, port, bus_port } => {
             let (port, bus_port) = (port.to_string(), bus_port.to_string());
-            vec![order(on, &["CLUSTER", "MEET", &other.ip, &port, &bus_port])]
+            vec![command(on, &["CLUSTER", "MEET", &other.ip, &port, &bus_port])]
         }
         Step::Forget { on, node_id } | Step::GiveUp { on, node_id, .. } => {
-            vec![order_or(on, &["CLUSTER", "FORGET", &node_id.to_string()], &["ERR Unknown node"])]
+            vec![command_or(
+                on,
+                &["CLUSTER", "FORGET", &node_id.to_string()],
+                &["ERR Unknown node"],
+            )]
         }
         Step::SetConfigEpoch { on, epoch } => {
             // It only spares the nodes to settle it among themselves, as they do once they have
@@ -227,43 +234,43 @@ fn orders(step: &Step) -> Vec<Effect> {
                 "ERR The user can assign a config epoch only",
                 "ERR Node config epoch is already",
             ];
-            vec![order_or(on, &["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()], is_late)]
+            vec![command_or(on, &["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()], is_late)]
         }
         Step::AddSlots { on, slots, lost } => {
-            let add = order_of(on, ["CLUSTER", "ADDSLOTSRANGE"], bounds(slots), []);
+            let add = command_of(on, ["CLUSTER", "ADDSLOTSRANGE"], bounds(slots), []);
             // A former owner may yet come back with its claim, which must not be the higher one.
-            let outdo = lost.then(|| order(on, &["CLUSTER", "BUMPEPOCH"]));
+            let outdo = lost.then(|| command(on, &["CLUSTER", "BUMPEPOCH"]));
             outdo.into_iter().chain([add]).collect()
         }
         Step::FreeSlots { on, node_id, .. } if on.node_id == *node_id => {
-            vec![order(on, &["CLUSTER", "FLUSHSLOTS"])]
+            vec![command(on, &["CLUSTER", "FLUSHSLOTS"])]
         }
         Step::FreeSlots { on, slots, .. } => {
-            vec![order_of(on, ["CLUSTER", "DELSLOTSRANGE"], bounds(slots), [])]
+            vec![command_of(on, ["CLUSTER", "DELSLOTSRANGE"], bounds(slots), [])]
         }
         Step::Replicate { on, primary_id } => {
-            vec![order(on, &["CLUSTER", "REPLICATE", &primary_id.to_string()])]
+            vec![command(on, &["CLUSTER", "REPLICATE", &primary_id.to_string()])]
         }
         Step::Failover { on, mode, .. } => vec![failover(on, *mode)],
         Step::DeclareDead { on, node_id, boot_id, config_epoch, .. } => {
             let (id, epoch) = (node_id.to_string(), config_epoch.to_string());
-            on.iter().map(|at| order(at, &["HOLDFAST", "DEAD", &id, boot_id, &epoch])).collect()
+            on.iter().map(|at| command(at, &["HOLDFAST", "DEAD", &id, boot_id, &epoch])).collect()
         }
         Step::TellExternal { on, address } => {
             let port = EXTERNAL_PORT.to_string();
             let words = if address.is_empty() { vec!["-"] } else { vec![address, &*port] };
-            vec![order(on, &[&["HOLDFAST", "EXTERNAL"], &words[..]].concat())]
+            vec![command(on, &[&["HOLDFAST", "EXTERNAL"], &words[..]].concat())]
         }
         Step::MigrateSlots { source, target, slots } => {
             let target = ["NODE".to_owned(), target.to_string()];
             let mut words = vec!["SLOTSRANGE".to_owned()];
             words.extend(bounds(slots));
-            vec![order_of(source, ["CLUSTER", "MIGRATESLOTS"], words, target)]
+            vec![command_of(source, ["CLUSTER", "MIGRATESLOTS"], words, target)]
         }
         Step::RepairSlots { on, slots, action } => repair(on, slots, *action),
         Step::CancelMigrations { source } => {
             let words = ["CLUSTER", "CANCELSLOTMIGRATIONS"];
-            vec![order_or(source, &words, &["ERR No migrations ongoing"])]
+            vec![command_or(source, &words, &["ERR No migrations ongoing"])]
         }
         Step::Record(_)
         | Step::AddFinalizer
@@ -285,10 +292,10 @@ fn orders(step: &Step) -> Vec<Effect> {
 fn repair(at: &Address, slots: &SlotSet, action: SlotRepair) -> Vec<Effect> {
     let ranged = |head: &[&str]| {
         let words = head.iter().map(|word| (*word).to_owned()).chain(bounds(slots)).collect();
-        Effect::Order(Order { at: at.clone(), words, already: &[] })
+        Effect::NodeCommand(NodeCommand { at: at.clone(), words, already: &[] })
     };
     let set = |change, id: NodeId| ranged(&["HOLDFAST", "SETSLOTS", change, &id.to_string()]);
-    let bump = order(at, &["CLUSTER", "BUMPEPOCH"]);
+    let bump = command(at, &["CLUSTER", "BUMPEPOCH"]);
     match action {
         // The epoch comes last: it makes other nodes forget slots that this one no longer claims.
         SlotRepair::Claim { is_assigned } => {
@@ -309,30 +316,30 @@ fn repair(at: &Address, slots: &SlotSet, action: SlotRepair) -> Vec<Effect> {
 
 fn failover(at: &Address, mode: FailoverMode) -> Effect {
     match mode {
-        FailoverMode::Graceful => order(at, &["CLUSTER", "FAILOVER"]),
-        FailoverMode::Force => order(at, &["CLUSTER", "FAILOVER", "FORCE"]),
-        FailoverMode::Takeover => order(at, &["CLUSTER", "FAILOVER", "TAKEOVER"]),
+        FailoverMode::Graceful => command(at, &["CLUSTER", "FAILOVER"]),
+        FailoverMode::Force => command(at, &["CLUSTER", "FAILOVER", "FORCE"]),
+        FailoverMode::Takeover => command(at, &["CLUSTER", "FAILOVER", "TAKEOVER"]),
     }
 }
 
-fn order(at: &Address, words: &[&str]) -> Effect {
+fn command(at: &Address, words: &[&str]) -> Effect {
     let words = words.iter().map(|w| (*w).to_owned()).collect();
-    Effect::Order(Order { at: at.clone(), words, already: &[] })
+    Effect::NodeCommand(NodeCommand { at: at.clone(), words, already: &[] })
 }
 
-fn order_or(at: &Address, words: &[&str], already: &'static [&'static str]) -> Effect {
+fn command_or(at: &Address, words: &[&str], already: &'static [&'static str]) -> Effect {
     let words = words.iter().map(|w| (*w).to_owned()).collect();
-    Effect::Order(Order { at: at.clone(), words, already })
+    Effect::NodeCommand(NodeCommand { at: at.clone(), words, already })
 }
 
-fn order_of(
+fn command_of(
     at: &Address,
     head: [&str; 2],
     middle: Vec<String>,
     tail: impl IntoIterator<Item = String>,
 ) -> Effect {
     let words = head.map(str::to_owned).into_iter().chain(middle).chain(tail).collect();
-    Effect::Order(Order { at: at.clone(), words, already: &[] })
+    Effect::NodeCommand(NodeCommand { at: at.clone(), words, already: &[] })
 }
 
 /// Inclusive bounds of each run of slots, one word each.
@@ -389,9 +396,9 @@ mod tests {
     }
 
     fn words(step: &Step) -> Vec<String> {
-        let effects = in_words(step, &object());
+        let effects = effects_of(step, &object());
         let order = |e: &Effect| match e {
-            Effect::Order(order) => format!("{}: {}", order.at.pod, order.words.join(" ")),
+            Effect::NodeCommand(order) => format!("{}: {}", order.at.pod, order.words.join(" ")),
             other => other.in_prose(),
         };
         effects.iter().map(order).collect()
@@ -445,16 +452,16 @@ mod tests {
     fn a_node_that_has_forgotten_already_is_as_wished() {
         let node_id = "b".repeat(40).parse().unwrap();
         let step = Step::Forget { on: address("cache-0-0"), node_id };
-        let effects = in_words(&step, &object());
-        let Some(Effect::Order(order)) = effects.first() else { unreachable!("{effects:?}") };
+        let effects = effects_of(&step, &object());
+        let Some(Effect::NodeCommand(order)) = effects.first() else { unreachable!("{effects:?}") };
         assert_eq!(order.already, ["ERR Unknown node"]);
     }
 
     #[test]
     fn a_node_that_has_met_others_needs_no_first_epoch_any_more() {
         let step = Step::SetConfigEpoch { on: address("cache-0-0"), epoch: 1 };
-        let effects = in_words(&step, &object());
-        let Some(Effect::Order(order)) = effects.first() else { unreachable!("{effects:?}") };
+        let effects = effects_of(&step, &object());
+        let Some(Effect::NodeCommand(order)) = effects.first() else { unreachable!("{effects:?}") };
         let refusal = "ERR The user can assign a config epoch only when the node does not know any \
                        other node.";
         assert!(order.already.iter().any(|already| refusal.starts_with(already)));
@@ -463,17 +470,17 @@ mod tests {
     #[test]
     fn a_record_changes_nothing_else_in_the_status() {
         let carried = Carried { cluster_id: Some("new".into()), ..Carried::default() };
-        let effects = in_words(&Step::Record(carried), &object());
+        let effects = effects_of(&Step::Record(carried), &object());
         let Some(Effect::Status(status)) = effects.first() else { unreachable!("{effects:?}") };
         assert_eq!((status.phase.as_str(), status.cluster_id.as_str()), ("Ready", "new"));
     }
 
     #[test]
     fn the_finalizers_of_others_stay() {
-        let with = in_words(&Step::AddFinalizer, &object());
+        let with = effects_of(&Step::AddFinalizer, &object());
         let both = vec!["other/one".to_owned(), FINALIZER.to_owned()];
         assert_eq!(with, [Effect::Finalizers(both)]);
-        let without = in_words(&Step::RemoveFinalizer, &object());
+        let without = effects_of(&Step::RemoveFinalizer, &object());
         assert_eq!(without, [Effect::Finalizers(vec!["other/one".to_owned()])]);
     }
 }

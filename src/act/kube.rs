@@ -20,11 +20,11 @@ use tokio::time::timeout;
 use super::effect::Deleted;
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, SecretPurpose};
-use crate::observe::Seen;
+use crate::observe::Observation;
 use crate::resources::{Kind, Object, owners, ownership_patch, secret};
-use crate::runtime::World;
-use crate::runtime::cache::entry::Shelved;
-use crate::runtime::cache::{ClusterKey, Shelf};
+use crate::runtime::OperatorContext;
+use crate::runtime::cache::entry::Cacheable;
+use crate::runtime::cache::{Cache, ClusterKey};
 use crate::validate::validate;
 
 /// Longest wait for one answer of the API server.
@@ -33,22 +33,26 @@ const API_DEADLINE: Duration = Duration::from_secs(5);
 /// Random bytes in a password; it has twice as many characters.
 const PASSWORD_BYTES: usize = 24;
 
-pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Result<(), ActError> {
-    let key = &seen.key;
+pub(super) async fn perform(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    effect: &Effect,
+) -> Result<(), ActError> {
+    let key = &observation.key;
     let what = || effect.in_prose();
     match effect {
-        Effect::Apply(object) => apply_rendered(world, key, object, &what).await,
+        Effect::Apply(object) => apply_rendered(ctx, key, object, &what).await,
         Effect::Status(status) => {
             let manifest = serde_json::json!({
                 "apiVersion": RedisCluster::api_version(&()),
                 "kind": RedisCluster::kind(&()),
-                "metadata": { "name": key.name, "uid": seen.object.uid() },
+                "metadata": { "name": key.name, "uid": observation.object.uid() },
                 "status": status,
             });
             let resource = ApiResource::erase::<RedisCluster>(&());
             let written =
-                apply(world, key, &resource, &key.name, &manifest, Some("status"), &what).await?;
-            put(&world.shelves.clusters, key, written);
+                apply(ctx, key, &resource, &key.name, &manifest, Some("status"), &what).await?;
+            put(&ctx.shelves.clusters, key, written);
             Ok(())
         }
         Effect::Label { pod, uid, role } => {
@@ -58,20 +62,22 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
                 "metadata": { "name": pod, "uid": uid, "labels": { LABEL_ROLE: role } },
             });
             let resource = ApiResource::erase::<Pod>(&());
-            let labelled = apply(world, key, &resource, pod, &manifest, None, &what).await?;
-            put(&world.shelves.pods, key, labelled);
+            let labelled = apply(ctx, key, &resource, pod, &manifest, None, &what).await?;
+            put(&ctx.shelves.pods, key, labelled);
             Ok(())
         }
-        Effect::CreateSecret(purpose) => create_secret(world, seen, key, *purpose, &what).await,
+        Effect::CreateSecret(purpose) => {
+            create_secret(ctx, observation, key, *purpose, &what).await
+        }
         Effect::Owner { kind, name, uid, is_owned } => {
             let owners =
-                is_owned.then(|| owners(&key.name, &seen.object.uid().unwrap_or_default()));
+                is_owned.then(|| owners(&key.name, &observation.object.uid().unwrap_or_default()));
             let mut patch = serde_json::json!({"metadata": ownership_patch(owners)});
             patch["metadata"]["uid"] = uid.as_str().into();
             let api: Api<DynamicObject> =
-                Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
+                Api::namespaced_with(ctx.client.clone(), &key.namespace, &kind.resource());
             let patched = within(&what, api.patch(name, &merging(), &Patch::Merge(&patch))).await?;
-            shelve(world, key, *kind, patched);
+            update_cache(ctx, key, *kind, patched);
             Ok(())
         }
         Effect::Grow { claim, uid, size } => {
@@ -80,48 +86,46 @@ pub(super) async fn perform(world: &World, seen: &Seen, effect: &Effect) -> Resu
                 "spec": { "resources": { "requests": { "storage": size } } },
             });
             let api: Api<PersistentVolumeClaim> =
-                Api::namespaced(world.client.clone(), &key.namespace);
+                Api::namespaced(ctx.client.clone(), &key.namespace);
             let grown = within(&what, api.patch(claim, &merging(), &Patch::Merge(&patch))).await?;
-            world.shelves.volumes.put(key, grown);
+            ctx.shelves.volumes.put(key, grown);
             Ok(())
         }
-        Effect::Delete { what: kind, name, uid } => {
-            delete(world, key, *kind, name, uid, &what).await
-        }
+        Effect::Delete { what: kind, name, uid } => delete(ctx, key, *kind, name, uid, &what).await,
         Effect::Finalizers(names) => {
             let finalizers = serde_json::json!({ "finalizers": names });
-            patch_metadata(world, seen, key, finalizers, &what).await
+            patch_metadata(ctx, observation, key, finalizers, &what).await
         }
         Effect::Annotate(name, value) => {
             let annotations = serde_json::json!({ "annotations": { *name: value } });
-            patch_metadata(world, seen, key, annotations, &what).await
+            patch_metadata(ctx, observation, key, annotations, &what).await
         }
         Effect::Publish(note) => {
-            within(&what, world.events.publish(&world.client, &seen.object, note)).await
+            within(&what, ctx.events.publish(&ctx.client, &observation.object, note)).await
         }
-        Effect::Order(_) => Ok(()),
+        Effect::NodeCommand(_) => Ok(()),
     }
 }
 
 async fn apply_rendered(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     object: &Object,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
     let resource = object.kind.resource();
-    let applied = apply(world, key, &resource, &object.name, &object.manifest, None, what).await;
+    let applied = apply(ctx, key, &resource, &object.name, &object.manifest, None, what).await;
     match (applied, object.kind.comes_with()) {
         (Err(e), Some(add_on)) if code_of(&e) == Some(404) => {
             Err(ActError::NotInstalled { what: what(), add_on })
         }
-        (applied, _) => applied.map(|applied| shelve(world, key, object.kind, applied)),
+        (applied, _) => applied.map(|applied| update_cache(ctx, key, object.kind, applied)),
     }
 }
 
 /// The one call site of server-side apply.
 async fn apply(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     resource: &ApiResource,
     name: &str,
@@ -130,7 +134,7 @@ async fn apply(
     what: &impl Fn() -> String,
 ) -> Result<DynamicObject, ActError> {
     let api: Api<DynamicObject> =
-        Api::namespaced_with(world.client.clone(), &key.namespace, resource);
+        Api::namespaced_with(ctx.client.clone(), &key.namespace, resource);
     let params = PatchParams::apply(FIELD_MANAGER).force();
     let patch = Patch::Apply(manifest);
     match subresource {
@@ -141,13 +145,13 @@ async fn apply(
 
 /// A Secret that exists is left alone: its password may be in use.
 async fn create_secret(
-    world: &World,
-    seen: &Seen,
+    ctx: &OperatorContext,
+    observation: &Observation,
     key: &ClusterKey,
     purpose: SecretPurpose,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
-    let Ok(cluster) = validate(&seen.object, &world.defaults) else {
+    let Ok(cluster) = validate(&observation.object, &ctx.defaults) else {
         // Nothing is planned for an object that is not valid.
         return Ok(());
     };
@@ -158,7 +162,7 @@ async fn create_secret(
     let manifest = secret(&cluster, purpose, &password).manifest;
     let fresh: Secret = serde_json::from_value(manifest)
         .map_err(|e| api_error(what, ::kube::Error::SerdeError(e)))?;
-    let api: Api<Secret> = Api::namespaced(world.client.clone(), &key.namespace);
+    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &key.namespace);
     let params =
         PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     match within(what, api.create(&params, &fresh)).await {
@@ -169,7 +173,7 @@ async fn create_secret(
 }
 
 async fn delete(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     kind: Deleted,
     name: &str,
@@ -180,11 +184,11 @@ async fn delete(
     let gvk = GroupVersionKind::gvk(&version.group, &version.version, kind.kind());
     let resource = ApiResource::from_gvk_with_plural(&gvk, kind.plural());
     let api: Api<DynamicObject> =
-        Api::namespaced_with(world.client.clone(), &key.namespace, &resource);
-    let the_one_seen = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
-    let params = DeleteParams::background().preconditions(the_one_seen);
+        Api::namespaced_with(ctx.client.clone(), &key.namespace, &resource);
+    let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
+    let params = DeleteParams::background().preconditions(preconditions);
     if matches!(kind, Deleted::Rendered(kind) if kind.comes_with().is_some()) {
-        world.shelves.note_written(key);
+        ctx.shelves.note_written(key);
     }
     match within(what, api.delete(name, &params)).await {
         Ok(_) => Ok(()),
@@ -196,20 +200,20 @@ async fn delete(
 /// Changes the object's metadata, if it is still the version that the change was made from: a list
 /// of finalizers is written whole, and an annotation may have got another value.
 async fn patch_metadata(
-    world: &World,
-    seen: &Seen,
+    ctx: &OperatorContext,
+    observation: &Observation,
     key: &ClusterKey,
     mut metadata: serde_json::Value,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
-    let api: Api<RedisCluster> = Api::namespaced(world.client.clone(), &key.namespace);
+    let api: Api<RedisCluster> = Api::namespaced(ctx.client.clone(), &key.namespace);
     if let Some(fields) = metadata.as_object_mut() {
-        fields.insert("uid".to_owned(), seen.object.uid().into());
-        fields.insert("resourceVersion".to_owned(), seen.object.resource_version().into());
+        fields.insert("uid".to_owned(), observation.object.uid().into());
+        fields.insert("resourceVersion".to_owned(), observation.object.resource_version().into());
     }
     let patch = serde_json::json!({ "metadata": metadata });
     let written = within(what, api.patch(&key.name, &merging(), &Patch::Merge(&patch))).await?;
-    world.shelves.clusters.put(key, written);
+    ctx.shelves.clusters.put(key, written);
     Ok(())
 }
 
@@ -218,23 +222,23 @@ fn merging() -> PatchParams {
 }
 
 /// Puts what was applied where the watch would have put it.
-fn shelve(world: &World, key: &ClusterKey, kind: Kind, object: DynamicObject) {
-    let shelves = &world.shelves;
+fn update_cache(ctx: &OperatorContext, key: &ClusterKey, kind: Kind, object: DynamicObject) {
+    let caches = &ctx.shelves;
     match kind {
-        Kind::ServiceAccount => put(&shelves.accounts, key, object),
-        Kind::ConfigMap => put(&shelves.config_maps, key, object),
-        Kind::Service => put(&shelves.services, key, object),
-        Kind::NetworkPolicy => put(&shelves.network_policies, key, object),
-        Kind::PodDisruptionBudget => put(&shelves.budgets, key, object),
-        Kind::StatefulSet => put(&shelves.stateful_sets, key, object),
-        Kind::Secret | Kind::Certificate | Kind::PodMonitor => shelves.note_written(key),
+        Kind::ServiceAccount => put(&caches.accounts, key, object),
+        Kind::ConfigMap => put(&caches.config_maps, key, object),
+        Kind::Service => put(&caches.services, key, object),
+        Kind::NetworkPolicy => put(&caches.network_policies, key, object),
+        Kind::PodDisruptionBudget => put(&caches.budgets, key, object),
+        Kind::StatefulSet => put(&caches.stateful_sets, key, object),
+        Kind::Secret | Kind::Certificate | Kind::PodMonitor => caches.note_written(key),
     }
 }
 
-fn put<K: Shelved>(shelf: &Shelf<K>, key: &ClusterKey, object: DynamicObject) {
+fn put<K: Cacheable>(cache: &Cache<K>, key: &ClusterKey, object: DynamicObject) {
     // What cannot be read is left to the watch, which says so.
     if let Ok(typed) = object.try_parse::<K>() {
-        shelf.put(key, typed);
+        cache.put(key, typed);
     }
 }
 

@@ -2,21 +2,29 @@
 //!
 //! Not known here: what a command is good for.
 
-use super::effect::Order;
+use super::effect::NodeCommand;
 use super::{ActError, Effect};
-use crate::observe::{Seen, endpoint};
-use crate::runtime::World;
+use crate::observe::{Observation, endpoint};
+use crate::runtime::OperatorContext;
 use crate::runtime::link::LinkError;
 
-pub(super) async fn order(world: &World, seen: &Seen, order: &Order) -> Result<(), ActError> {
-    let what = || Effect::Order(order.clone()).in_prose();
+pub(super) async fn send(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    command: &NodeCommand,
+) -> Result<(), ActError> {
+    let what = || Effect::NodeCommand(command.clone()).in_prose();
     // The plan names a pod and a node id; the address must still be that of the pod observed.
-    let pod = seen.observed.pods.iter().find(|p| p.name == order.at.pod && p.ip == order.at.ip);
-    let at = pod.and_then(|pod| endpoint(&seen.key, pod));
-    let (Some(at), Some(password)) = (at, &seen.control_password) else {
+    let pod = observation
+        .observed
+        .pods
+        .iter()
+        .find(|p| p.name == command.at.pod && p.ip == command.at.ip);
+    let at = pod.and_then(|pod| endpoint(&observation.key, pod));
+    let (Some(at), Some(password)) = (at, &observation.control_password) else {
         return Err(ActError::Unreachable { what: what() });
     };
-    let (name, arguments) = match order.words.split_first() {
+    let (name, arguments) = match command.words.split_first() {
         Some((name, arguments)) => (name, arguments),
         None => return Ok(()),
     };
@@ -24,18 +32,18 @@ pub(super) async fn order(world: &World, seen: &Seen, order: &Order) -> Result<(
     for word in arguments {
         cmd.arg(word);
     }
-    let node_id = order.at.node_id.to_string();
-    let raised = world.leadership.raise_above(seen.highest_token()).await;
+    let node_id = command.at.node_id.to_string();
+    let raised = ctx.leadership.raise_above(observation.highest_token()).await;
     raised.map_err(|source| ActError::Token { what: what(), source })?;
-    let token = world.leadership.show_token();
-    match world.links.order(&at, password, token, &node_id, &cmd).await {
+    let token = ctx.leadership.show_token();
+    match ctx.links.order(&at, password, token, &node_id, &cmd).await {
         Ok(redis::Value::SimpleString(word)) if word.starts_with("IGNORED") => {
-            tracing::info!(pod = order.at.pod, answer = word, "A node ignored what it was told.");
+            tracing::info!(pod = command.at.pod, answer = word, "A node ignored what it was told.");
             Ok(())
         }
         Ok(_) => Ok(()),
         Err(LinkError::Refused { reason, .. })
-            if order.already.iter().any(|already| reason.starts_with(already)) =>
+            if command.already.iter().any(|already| reason.starts_with(already)) =>
         {
             Ok(())
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(10);
 
 /// Never ends.
-pub(super) async fn give_back() {
+pub(super) async fn trim_periodically() {
     loop {
         tokio::time::sleep(EVERY).await;
         #[cfg(target_env = "gnu")]

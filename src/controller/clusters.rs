@@ -26,13 +26,13 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::act::Told;
+use crate::act::PublishState;
 use crate::controller::reconcile::{Pass, ReconcileError, reconcile};
-use crate::observe::Memory;
+use crate::observe::ClusterHistory;
 use crate::plan::Plan;
 use crate::runtime::cache::{ClusterKey, FirstLists};
 use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
-use crate::runtime::{World, now_ms};
+use crate::runtime::{OperatorContext, now_ms};
 use crate::validate::fnv64;
 
 /// Time to the next look while something has just changed.
@@ -45,16 +45,16 @@ const LATER: Duration = Duration::from_secs(5);
 const AT_REST: Duration = Duration::from_secs(15);
 
 /// Shortest time between the starts of two looks, so that a burst of events becomes one look.
-const BREATH: Duration = Duration::from_millis(20);
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// The same while steps are repeated in vain.
-const BREATH_IN_VAIN: Duration = Duration::from_secs(1);
+const INTERVAL_MIN_WITHOUT_PROGRESS: Duration = Duration::from_secs(1);
 
 /// Looks without hurry that run at once, and after how long a slow one lets the next begin.
 const TURNS: usize = 2;
 const TURN_MAX: Duration = Duration::from_millis(200);
 /// The same with the slow ones, which all are while the API server is.
-const LOOKS_MAX: usize = 8;
+const RECONCILES_MAX: usize = 8;
 
 /// Plans that are remembered, to see that one comes back.
 const RECENT: usize = 4;
@@ -62,25 +62,25 @@ const RECENT: usize = 4;
 /// Keeps a task for each cluster that somebody wakes. Never ends by itself.
 ///
 /// Each waits for the lists of its own namespace alone: another may be gone, with the right to ask.
-pub(super) async fn keep_all(
-    world: &Arc<World>,
+pub(super) async fn reconcile_all(
+    ctx: &Arc<OperatorContext>,
     lists: &[FirstLists],
     mut woken: mpsc::UnboundedReceiver<ClusterKey>,
 ) {
     let mut bells: BTreeMap<ClusterKey, Arc<Notify>> = BTreeMap::new();
-    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Turns::new()));
+    let (mut tasks, turns) = (JoinSet::new(), Arc::new(Permits::new()));
     loop {
         tokio::select! {
             key = woken.recv() => {
                 let Some(key) = key else { return };
                 if let Some(bell) = bells.get(&key) {
                     bell.notify_one();
-                } else if world.shelves.clusters.get(&key, &key.name).is_some()
+                } else if ctx.shelves.clusters.get(&key, &key.name).is_some()
                     && let Some(lists) = lists.iter().find(|lists| lists.cover(&key))
                 {
                     let bell = Arc::new(Notify::new());
                     bells.insert(key.clone(), Arc::clone(&bell));
-                    let kept = keep(Arc::clone(world), key, bell, Arc::clone(&turns));
+                    let kept = reconcile_loop(Arc::clone(ctx), key, bell, Arc::clone(&turns));
                     tasks.spawn(lists.clone().complete().then(|()| kept));
                 }
             }
@@ -88,8 +88,8 @@ pub(super) async fn keep_all(
                 Ok(key) => {
                     bells.remove(&key);
                     // It may have been made again while its task was ending.
-                    if world.shelves.clusters.get(&key, &key.name).is_some() {
-                        let _ = world.wake.send(key);
+                    if ctx.shelves.clusters.get(&key, &key.name).is_some() {
+                        let _ = ctx.wake.send(key);
                     }
                 }
                 Err(e) => {
@@ -102,55 +102,57 @@ pub(super) async fn keep_all(
 }
 
 /// Looks at one cluster again and again, until there is no such object.
-async fn keep(
-    world: Arc<World>,
+async fn reconcile_loop(
+    ctx: Arc<OperatorContext>,
     key: ClusterKey,
     bell: Arc<Notify>,
-    turns: Arc<Turns>,
+    turns: Arc<Permits>,
 ) -> ClusterKey {
-    let (mut memory, mut told) = (Memory::default(), Told::default());
-    let mut pace = Pace::default();
-    let mut hurry = Hurry::None;
+    let (mut history, mut published) = (ClusterHistory::default(), PublishState::default());
+    let mut backoff = Backoff::default();
+    let mut hurry = Priority::None;
     loop {
         let turn = match hurry {
-            Hurry::Now => None,
-            Hurry::WhenWoken => tokio::select! {
+            Priority::Now => None,
+            Priority::WhenWoken => tokio::select! {
                 turn = turns.take() => turn,
                 () = bell.notified() => None,
             },
-            Hurry::None => turns.take().await,
+            Priority::None => turns.take().await,
         };
         let started = Instant::now();
-        let look = Box::pin(reconcile(&world, &key, &mut memory, &mut told));
-        let result = in_turn(turn, look).await;
-        count(&world, &key, &result, started.elapsed());
+        let pass = Box::pin(reconcile(&ctx, &key, &mut history, &mut published));
+        let result = in_turn(turn, pass).await;
+        count(&ctx, &key, &result, started.elapsed());
         let wait = match result {
             Ok(None) => break,
-            Ok(Some(pass)) => pace.after(&pass, memory.is_settling() || told.pending, started),
+            Ok(Some(pass)) => {
+                backoff.after(&pass, history.is_settling() || published.pending, started)
+            }
             Err(e) => {
                 tracing::warn!(
                     namespace = key.namespace, cluster = key.name, error = %e,
                     "A look at a cluster ended early."
                 );
-                pace.after_error(started)
+                backoff.after_error(started)
             }
         };
-        sleep_until(started + pace.breath()).await;
+        sleep_until(started + backoff.min_interval()).await;
         let is_woken = timeout(wait, bell.notified()).await.is_ok();
-        hurry = if is_being_made(&world, &key) {
-            Hurry::None
-        } else if is_woken || !pace.recent.is_empty() {
-            Hurry::Now
+        hurry = if is_being_created(&ctx, &key) {
+            Priority::None
+        } else if is_woken || !backoff.recent.is_empty() {
+            Priority::Now
         } else {
-            Hurry::WhenWoken
+            Priority::WhenWoken
         };
     }
-    forget(&world, &key);
+    forget(&ctx, &key);
     key
 }
 
 /// Whether a look waits for its turn.
-enum Hurry {
+enum Priority {
     None,
     /// Until something wakes the cluster.
     WhenWoken,
@@ -158,54 +160,54 @@ enum Hurry {
 }
 
 /// It has never been Ready.
-fn is_being_made(world: &World, key: &ClusterKey) -> bool {
-    let object = world.shelves.clusters.get(key, &key.name);
+fn is_being_created(ctx: &OperatorContext, key: &ClusterKey) -> bool {
+    let object = ctx.shelves.clusters.get(key, &key.name);
     let status = object.as_ref().and_then(|object| object.status.as_ref());
     status.is_none_or(|status| status.phase == "Creating")
 }
 
 /// Room for looks without hurry.
-struct Turns {
+struct Permits {
     running: Semaphore,
     begun: Semaphore,
 }
 
 /// A place among those that have begun, and one among those that run.
-type Turn<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
+type Permit<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
 
-impl Turns {
+impl Permits {
     fn new() -> Self {
-        Self { running: Semaphore::new(TURNS), begun: Semaphore::new(LOOKS_MAX) }
+        Self { running: Semaphore::new(TURNS), begun: Semaphore::new(RECONCILES_MAX) }
     }
 
-    async fn take(&self) -> Option<Turn<'_>> {
+    async fn take(&self) -> Option<Permit<'_>> {
         Some((self.begun.acquire().await.ok()?, self.running.acquire().await.ok()?))
     }
 }
 
 /// A look that waits for silent nodes gives its turn away meanwhile.
-async fn in_turn<T>(turn: Option<Turn<'_>>, look: impl Future<Output = T>) -> T {
+async fn in_turn<T>(turn: Option<Permit<'_>>, pass: impl Future<Output = T>) -> T {
     let (_begun, turn) = turn.unzip();
-    let mut look = std::pin::pin!(look);
-    let quick = timeout(TURN_MAX, &mut look).await;
+    let mut pass = std::pin::pin!(pass);
+    let quick = timeout(TURN_MAX, &mut pass).await;
     drop(turn);
     match quick {
         Ok(done) => done,
-        Err(_) => look.await,
+        Err(_) => pass.await,
     }
 }
 
 /// How soon to look again.
 #[derive(Default)]
-struct Pace {
+struct Backoff {
     /// Hashes of plans; a plan itself has whole manifests.
     recent: VecDeque<u64>,
     unchanged_since: Option<Instant>,
     errors_since: Option<Instant>,
-    breath: Duration,
+    min_interval: Duration,
 }
 
-impl Pace {
+impl Backoff {
     /// Time to the next look, if nothing wakes the cluster before.
     fn after(&mut self, pass: &Pass, soon: bool, now: Instant) -> Duration {
         self.errors_since = None;
@@ -225,13 +227,13 @@ impl Pace {
         }
         let unchanged = self.unchanged_since.map_or(Duration::ZERO, |since| now - since);
         let in_vain = if plan.steps.is_empty() { Duration::ZERO } else { unchanged / 32 };
-        self.breath = in_vain.clamp(BREATH, BREATH_IN_VAIN);
+        self.min_interval = in_vain.clamp(INTERVAL_MIN, INTERVAL_MIN_WITHOUT_PROGRESS);
         (unchanged / 8).clamp(SOON, LATER)
     }
 
     /// Shortest time between the starts of two looks, whatever wakes the cluster.
-    fn breath(&self) -> Duration {
-        self.breath.max(BREATH)
+    fn min_interval(&self) -> Duration {
+        self.min_interval.max(INTERVAL_MIN)
     }
 
     fn after_error(&mut self, now: Instant) -> Duration {
@@ -245,12 +247,12 @@ fn labels(key: &ClusterKey) -> ClusterLabels {
 }
 
 fn count(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     result: &Result<Option<Pass>, ReconcileError>,
     took: Duration,
 ) {
-    let (metrics, cluster) = (&world.metrics, labels(key));
+    let (metrics, cluster) = (&ctx.metrics, labels(key));
     metrics.reconciles.get_or_create(&cluster).inc();
     metrics.reconcile_seconds.observe(took.as_secs_f64());
     match result {
@@ -263,7 +265,7 @@ fn count(
             metrics.last_success.get_or_create(&cluster).set(now_ms() as f64 / 1000.0);
         }
     }
-    let Some(object) = world.shelves.clusters.get(key, &key.name) else { return };
+    let Some(object) = ctx.shelves.clusters.get(key, &key.name) else { return };
     let Some(status) = &object.status else { return };
     metrics.slots_assigned.get_or_create(&cluster).set(i64::from(status.slots.assigned));
     for (family, incidents) in
@@ -300,9 +302,9 @@ fn condition_labels(key: &ClusterKey, condition: &str) -> ConditionLabels {
     }
 }
 
-fn forget(world: &World, key: &ClusterKey) {
-    world.metrics.forget(&labels(key));
-    world.shelves.take_ended(key);
+fn forget(ctx: &OperatorContext, key: &ClusterKey) {
+    ctx.metrics.forget(&labels(key));
+    ctx.shelves.take_ended(key);
 }
 
 #[cfg(test)]
@@ -323,23 +325,23 @@ mod tests {
     #[test]
     fn nodes_that_have_yet_to_agree_are_looked_at_again_soon() {
         let pass = Pass { is_under_way: true, ..Pass::default() };
-        assert_eq!(Pace::default().after(&pass, false, Instant::now()), SOON);
+        assert_eq!(Backoff::default().after(&pass, false, Instant::now()), SOON);
     }
 
     #[test]
     fn at_rest_a_cluster_is_left_in_peace() {
-        let mut pace = Pace::default();
-        assert_eq!(pace.after(&Pass::default(), false, Instant::now()), AT_REST);
+        let mut backoff = Backoff::default();
+        assert_eq!(backoff.after(&Pass::default(), false, Instant::now()), AT_REST);
     }
 
     #[test]
     fn what_does_not_change_is_looked_at_ever_more_rarely_and_a_change_starts_anew() {
-        let (mut pace, start) = (Pace::default(), Instant::now());
+        let (mut backoff, start) = (Backoff::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        assert_eq!(pace.after(&waiting("10%"), false, at(0)), SOON);
-        assert_eq!(pace.after(&waiting("10%"), false, at(8)), Duration::from_secs(1));
-        assert_eq!(pace.after(&waiting("10%"), false, at(800)), LATER);
-        assert_eq!(pace.after(&waiting("11%"), false, at(801)), SOON);
+        assert_eq!(backoff.after(&waiting("10%"), false, at(0)), SOON);
+        assert_eq!(backoff.after(&waiting("10%"), false, at(8)), Duration::from_secs(1));
+        assert_eq!(backoff.after(&waiting("10%"), false, at(800)), LATER);
+        assert_eq!(backoff.after(&waiting("11%"), false, at(801)), SOON);
     }
 
     #[test]
@@ -348,12 +350,12 @@ mod tests {
             plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
             ..Pass::default()
         };
-        assert_eq!(Pace::default().after(&plan, false, Instant::now()), SOON);
+        assert_eq!(Backoff::default().after(&plan, false, Instant::now()), SOON);
     }
 
     #[test]
     fn orders_that_are_given_in_turns_in_vain_grow_rarer_even_when_events_come() {
-        let (mut pace, start) = (Pace::default(), Instant::now());
+        let (mut backoff, start) = (Backoff::default(), Instant::now());
         let one = Pass {
             plan: Plan { steps: vec![Step::AddFinalizer], waiting_on: Vec::new() },
             ..Pass::default()
@@ -362,32 +364,32 @@ mod tests {
             plan: Plan { steps: vec![Step::RemoveFinalizer], waiting_on: Vec::new() },
             ..Pass::default()
         };
-        pace.after(&one, false, start);
-        pace.after(&other, false, start);
-        assert_eq!(pace.breath(), BREATH);
+        backoff.after(&one, false, start);
+        backoff.after(&other, false, start);
+        assert_eq!(backoff.min_interval(), INTERVAL_MIN);
         let later = start + Duration::from_secs(100);
-        assert_eq!(pace.after(&one, false, later), LATER);
-        assert_eq!(pace.breath(), BREATH_IN_VAIN);
+        assert_eq!(backoff.after(&one, false, later), LATER);
+        assert_eq!(backoff.min_interval(), INTERVAL_MIN_WITHOUT_PROGRESS);
         // What is only waited for may be hurried by an event.
-        pace.after(&waiting("10%"), false, later);
-        assert_eq!(pace.breath(), BREATH);
+        backoff.after(&waiting("10%"), false, later);
+        assert_eq!(backoff.min_interval(), INTERVAL_MIN);
     }
 
     #[test]
     fn what_comes_after_a_rest_is_new() {
-        let (mut pace, start) = (Pace::default(), Instant::now());
-        pace.after(&waiting("no answer"), false, start);
-        pace.after(&Pass::default(), false, start);
+        let (mut backoff, start) = (Backoff::default(), Instant::now());
+        backoff.after(&waiting("no answer"), false, start);
+        backoff.after(&Pass::default(), false, start);
         let later = start + Duration::from_secs(3600);
-        assert_eq!(pace.after(&waiting("no answer"), false, later), SOON);
+        assert_eq!(backoff.after(&waiting("no answer"), false, later), SOON);
     }
 
     #[test]
     fn errors_slow_down_and_are_forgotten_by_success() {
-        let (mut pace, start) = (Pace::default(), Instant::now());
-        assert_eq!(pace.after_error(start), SOON);
-        assert_eq!(pace.after_error(start + Duration::from_secs(100)), LATER);
-        pace.after(&Pass::default(), false, start);
-        assert_eq!(pace.after_error(start + Duration::from_secs(200)), SOON);
+        let (mut backoff, start) = (Backoff::default(), Instant::now());
+        assert_eq!(backoff.after_error(start), SOON);
+        assert_eq!(backoff.after_error(start + Duration::from_secs(100)), LATER);
+        backoff.after(&Pass::default(), false, start);
+        assert_eq!(backoff.after_error(start + Duration::from_secs(200)), SOON);
     }
 }

@@ -3,13 +3,13 @@
 //! observe -> validate -> plan -> act -> report. Not known here: what any of them does, and when
 //! the next pass comes (`controller/clusters.rs`).
 
-use crate::act::{self, ActError, Told};
-use crate::observe::{self, Memory, ObserveError};
-use crate::plan::{Plan, plan, rescue};
+use crate::act::{self, ActError, PublishState};
+use crate::observe::{self, ClusterHistory, ObserveError};
+use crate::plan::{Plan, plan, plan_for_invalid_spec};
 use crate::report::{report, report_invalid};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
-use crate::validate::sift;
+use crate::validate::validate_partially;
 
 /// Why a pass ended early. What was done until then stays; the next pass goes on from there.
 #[derive(Debug, thiserror::Error)]
@@ -35,29 +35,36 @@ pub struct Pass {
 
 /// One pass over one cluster; `None` when there is no such object.
 pub async fn reconcile(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
-    memory: &mut Memory,
-    told: &mut Told,
+    history: &mut ClusterHistory,
+    published: &mut PublishState,
 ) -> Result<Option<Pass>, ReconcileError> {
-    let Some(mut seen) = observe::observe(world, key, memory).await? else { return Ok(None) };
-    let (cluster, faults) = sift(&seen.object, &world.defaults);
-    let (plan, faults) = match world.shelves.fault_of(key) {
+    let Some(mut observation) = observe::observe(ctx, key, history).await? else { return Ok(None) };
+    let (cluster, faults) = validate_partially(&observation.object, &ctx.defaults);
+    let (plan, faults) = match ctx.shelves.fault_of(key) {
         Some(unreadable) => (Plan::default(), vec![unreadable]),
         None if faults.is_empty() => {
-            let first = plan(&cluster, &seen.observed);
-            let is_outdated = observe::check_names(world, &mut seen, &first).await;
-            (if is_outdated { plan(&cluster, &seen.observed) } else { first }, faults)
+            let first = plan(&cluster, &observation.observed);
+            let is_outdated = observe::check_names(ctx, &mut observation, &first).await;
+            (if is_outdated { plan(&cluster, &observation.observed) } else { first }, faults)
         }
-        None => (rescue(&cluster, &seen.observed), faults),
+        None => (plan_for_invalid_spec(&cluster, &observation.observed), faults),
     };
-    let outcome = act::act(world, &seen, &plan).await;
+    let outcome = act::act(ctx, &observation, &plan).await;
     let reported = if faults.is_empty() {
-        report(&seen.object, &cluster, &seen.observed, &plan, &outcome)
+        report(&observation.object, &cluster, &observation.observed, &plan, &outcome)
     } else {
-        report_invalid(&seen.object, &cluster, &seen.observed, &plan, &faults, &outcome)
+        report_invalid(
+            &observation.object,
+            &cluster,
+            &observation.observed,
+            &plan,
+            &faults,
+            &outcome,
+        )
     };
     let is_under_way = faults.is_empty() && reported.status.operation.is_some();
-    act::tell(world, &seen, &outcome.done, reported, told).await?;
-    Ok(Some(Pass { silent_nodes: seen.silent_nodes(), is_under_way, plan }))
+    act::publish(ctx, &observation, &outcome.done, reported, published).await?;
+    Ok(Some(Pass { silent_nodes: observation.silent_nodes(), is_under_way, plan }))
 }

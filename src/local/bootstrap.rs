@@ -47,7 +47,7 @@ pub fn empty_store(seed: u64) -> ApiStore {
 }
 
 /// Creates or refreshes what has to be there.
-pub fn furnish(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
+pub fn seed_objects(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
     let context = Context::new(now_ms, "holdfast-local");
     let mut apply = |of: &TypeId, name: &str, config: Value| {
         let patch = Patch::Apply { config, force: true };
@@ -71,7 +71,7 @@ pub fn furnish(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
 }
 
 /// What a machine's reboot does to its pods: they are there, and nothing of them runs.
-pub fn forget_lives(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
+pub fn reset_pods(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
     let of = TypeId::new("", "pods");
     let pods: Vec<Arc<Value>> = store.all(&of).cloned().collect();
     for pod in pods {
@@ -118,7 +118,7 @@ mod tests {
 
     fn furnished() -> ApiStore {
         let mut store = empty_store(1);
-        furnish(&mut store, 0).unwrap();
+        seed_objects(&mut store, 0).unwrap();
         store
     }
 
@@ -151,7 +151,7 @@ mod tests {
     fn furnishing_twice_changes_nothing() {
         let mut store = furnished();
         let before = store.revision();
-        furnish(&mut store, 1000).unwrap();
+        seed_objects(&mut store, 1000).unwrap();
         assert_eq!(store.revision(), before);
     }
 

@@ -23,11 +23,14 @@ use tokio_rustls::TlsAcceptor;
 
 use super::api::Api;
 
+#[doc(hidden)]
+pub use crate::compat::http::*;
+
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// What every request needs.
 #[derive(Debug)]
-pub struct Door {
+pub struct Server {
     /// The store behind it.
     pub api: Api,
     /// The bearer token that opens it.
@@ -37,11 +40,11 @@ pub struct Door {
 }
 
 /// Serves until the task is dropped.
-pub async fn serve(listener: TcpListener, tls: TlsAcceptor, door: Arc<Door>) {
+pub async fn serve(listener: TcpListener, tls: TlsAcceptor, server: Arc<Server>) {
     loop {
         match listener.accept().await {
             Ok((socket, peer)) => {
-                tokio::spawn(connection(socket, peer, tls.clone(), Arc::clone(&door)));
+                tokio::spawn(connection(socket, peer, tls.clone(), Arc::clone(&server)));
             }
             Err(e) => {
                 // Out of descriptors, mostly: existing connections end and free some.
@@ -52,7 +55,7 @@ pub async fn serve(listener: TcpListener, tls: TlsAcceptor, door: Arc<Door>) {
     }
 }
 
-async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, door: Arc<Door>) {
+async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, server: Arc<Server>) {
     let stream = match tls.accept(socket).await {
         Ok(stream) => stream,
         Err(e) => {
@@ -61,8 +64,8 @@ async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, door:
         }
     };
     let service = service_fn(move |request: Request<Incoming>| {
-        let door = Arc::clone(&door);
-        async move { Ok::<Response<Body>, Infallible>(respond::answer(&door, request).await) }
+        let server = Arc::clone(&server);
+        async move { Ok::<Response<Body>, Infallible>(respond::answer(&server, request).await) }
     });
     let served = hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)

@@ -69,7 +69,7 @@ pub async fn run(api: Api, settings: Settings, mut stopped: watch::Receiver<bool
         stopped: stopped.clone(),
     });
     let mut changes = api.changes();
-    let mut lives: JoinSet<String> = JoinSet::new();
+    let mut workers: JoinSet<String> = JoinSet::new();
     let mut running: BTreeSet<String> = BTreeSet::new();
     let heartbeat = tokio::spawn(node::keep(api.clone()));
     while !*stopped.borrow() {
@@ -77,7 +77,7 @@ pub async fn run(api: Api, settings: Settings, mut stopped: watch::Receiver<bool
         for pod in kubelet.take_pods() {
             let uid = object::uid(&pod).to_owned();
             if running.insert(uid) {
-                lives.spawn(pod::live(Arc::clone(&kubelet), pod));
+                workers.spawn(pod::run_pod(Arc::clone(&kubelet), pod));
             }
         }
         let reclaimed = api.read(|store| render::reclaim(store, &kubelet.settings));
@@ -86,14 +86,14 @@ pub async fn run(api: Api, settings: Settings, mut stopped: watch::Receiver<bool
         }
         tokio::select! {
             alive = changes.changed() => if alive.is_err() { break },
-            Some(ended) = lives.join_next() => {
+            Some(ended) = workers.join_next() => {
                 if let Ok(uid) = ended { running.remove(&uid); }
             }
             _ = stopped.changed() => {}
         }
     }
     heartbeat.abort();
-    while lives.join_next().await.is_some() {}
+    while workers.join_next().await.is_some() {}
 }
 
 fn pods() -> TypeId {

@@ -12,6 +12,9 @@ use serde_json::Value;
 
 use super::api::Api;
 
+#[doc(hidden)]
+pub use crate::compat::progress::*;
+
 const BAR_WIDTH: i64 = 24;
 
 /// How far the clusters are.
@@ -53,7 +56,7 @@ fn is_ready(api: &Api, cluster: &Value) -> bool {
 }
 
 /// Looks at all clusters.
-pub fn look(api: &Api) -> Progress {
+pub fn current(api: &Api) -> Progress {
     let all = clusters(api);
     let lines: Vec<String> = all.iter().map(|cluster| one_line(cluster)).collect();
     Progress { line: lines.join("   "), ready: all.iter().all(|cluster| is_ready(api, cluster)) }

@@ -32,14 +32,14 @@ rm "$0.die"
 exit 3
 "#;
 
-struct World {
+struct Fixture {
     folder: tempfile::TempDir,
     kubernetes: Kubernetes,
     client: kube::Client,
     script: PathBuf,
 }
 
-impl World {
+impl Fixture {
     async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let script = folder.path().join("node.sh");
@@ -140,15 +140,15 @@ fn restarts(pod: &Pod) -> i32 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pods_process_gets_its_arguments_address_and_mounts() {
-    let world = World::start().await;
-    world.start_set(1).await;
-    let pod = world.api::<Pod>().get("n-0").await.unwrap();
+    let fixture = Fixture::start().await;
+    fixture.start_set(1).await;
+    let pod = fixture.api::<Pod>().get("n-0").await.unwrap();
     let ip = pod.status.unwrap().pod_ip.unwrap();
     assert!(ip.starts_with("127.10."), "{ip}");
     let printed = |log: &str| log.contains("dir /");
     let log = timeout(PATIENCE, async {
         loop {
-            let log = world.api::<Pod>().logs("n-0", &LogParams::default()).await.unwrap();
+            let log = fixture.api::<Pod>().logs("n-0", &LogParams::default()).await.unwrap();
             if printed(&log) {
                 return log;
             }
@@ -164,64 +164,64 @@ async fn a_pods_process_gets_its_arguments_address_and_mounts() {
     assert_eq!(fs::read_to_string(secret).unwrap(), "hunter2");
     let mode = fs::metadata(secret).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0, "others may not read a secret");
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_dies_is_started_again_and_its_end_is_told() {
-    let world = World::start().await;
-    world.start_set(1).await;
-    fs::write(format!("{}.die", world.script.display()), "").unwrap();
-    world.until("n-0", |pod| pod.is_some_and(|pod| restarts(pod) == 1)).await;
-    world.until_running("n-0").await;
-    let pod = world.api::<Pod>().get("n-0").await.unwrap();
+    let fixture = Fixture::start().await;
+    fixture.start_set(1).await;
+    fs::write(format!("{}.die", fixture.script.display()), "").unwrap();
+    fixture.until("n-0", |pod| pod.is_some_and(|pod| restarts(pod) == 1)).await;
+    fixture.until_running("n-0").await;
+    let pod = fixture.api::<Pod>().get("n-0").await.unwrap();
     let status = pod.status.unwrap().container_statuses.unwrap().remove(0);
     let last = status.last_state.unwrap().terminated.unwrap();
     assert_eq!(last.exit_code, 3);
     assert_ne!(last.container_id, status.container_id);
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_pod_ends_by_sigterm_and_comes_back_elsewhere() {
-    let world = World::start().await;
-    world.start_set(1).await;
-    let pods = world.api::<Pod>();
+    let fixture = Fixture::start().await;
+    fixture.start_set(1).await;
+    let pods = fixture.api::<Pod>();
     let before = pods.get("n-0").await.unwrap();
     let deleted = pods.delete("n-0", &DeleteParams::default()).await.unwrap();
     let marked = deleted.left().expect("a running pod is deleted with grace");
     assert!(marked.metadata.deletion_timestamp.is_some());
     let uid = before.metadata.uid.clone();
-    world.until("n-0", |pod| pod.is_some_and(|pod| pod.metadata.uid != uid)).await;
-    world.until_running("n-0").await;
+    fixture.until("n-0", |pod| pod.is_some_and(|pod| pod.metadata.uid != uid)).await;
+    fixture.until_running("n-0").await;
     let after = pods.get("n-0").await.unwrap();
     assert_ne!(after.status.unwrap().pod_ip, before.status.unwrap().pod_ip);
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_that_is_made_again_is_empty_and_its_old_folder_goes() {
-    let world = World::start().await;
-    let volumes = world.folder.path().join("state/volumes");
+    let fixture = Fixture::start().await;
+    let volumes = fixture.folder.path().join("state/volumes");
     let mut set = stateful_set(1);
     set["spec"]["template"]["spec"]["volumes"] = json!([
         {"name": "config", "configMap": {"name": "c"}},
         {"name": "secret", "secret": {"secretName": "s"}}]);
     set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": {
         "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}]);
-    world.start_set_of(set, 1).await;
+    fixture.start_set_of(set, 1).await;
     let only_folder = || {
         let found: Vec<_> = fs::read_dir(&volumes).unwrap().map(|e| e.unwrap().path()).collect();
         (found.len() == 1).then(|| found.into_iter().next().unwrap())
     };
     let first = only_folder().expect("one volume");
     fs::write(first.join("key"), "value").unwrap();
-    let uid = world.api::<Pod>().get("n-0").await.unwrap().metadata.uid;
-    let claims = world.api::<PersistentVolumeClaim>();
+    let uid = fixture.api::<Pod>().get("n-0").await.unwrap().metadata.uid;
+    let claims = fixture.api::<PersistentVolumeClaim>();
     claims.delete("data-n-0", &DeleteParams::default()).await.unwrap();
-    world.api::<Pod>().delete("n-0", &DeleteParams::default()).await.unwrap();
-    world.until("n-0", |pod| pod.is_some_and(|pod| pod.metadata.uid != uid)).await;
-    world.until_running("n-0").await;
+    fixture.api::<Pod>().delete("n-0", &DeleteParams::default()).await.unwrap();
+    fixture.until("n-0", |pod| pod.is_some_and(|pod| pod.metadata.uid != uid)).await;
+    fixture.until_running("n-0").await;
     let second = timeout(PATIENCE, async {
         loop {
             if let Some(second) = only_folder().filter(|second| *second != first) {
@@ -233,30 +233,30 @@ async fn a_claim_that_is_made_again_is_empty_and_its_old_folder_goes() {
     .await
     .expect("the old folder stays");
     assert!(!second.join("key").exists());
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_objects_outlive_a_restart_in_the_same_folder() {
-    let world = World::start().await;
-    world.start_set(1).await;
-    let uid = world.api::<Pod>().get("n-0").await.unwrap().metadata.uid;
-    let script = world.script.clone();
-    let folder = world.stop().await;
-    let kubernetes = World::kubernetes(folder.path(), &script).await;
+    let fixture = Fixture::start().await;
+    fixture.start_set(1).await;
+    let uid = fixture.api::<Pod>().get("n-0").await.unwrap().metadata.uid;
+    let script = fixture.script.clone();
+    let folder = fixture.stop().await;
+    let kubernetes = Fixture::kubernetes(folder.path(), &script).await;
     let client = kubernetes.client().await.unwrap();
-    let world = World { folder, kubernetes, client, script };
-    world.until_running("n-0").await;
-    assert_eq!(world.api::<Pod>().get("n-0").await.unwrap().metadata.uid, uid);
-    world.stop().await;
+    let fixture = Fixture { folder, kubernetes, client, script };
+    fixture.until_running("n-0").await;
+    assert_eq!(fixture.api::<Pod>().get("n-0").await.unwrap().metadata.uid, uid);
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_kube_client_creates_lists_patches_watches_and_deletes() {
-    let world = World::start().await;
-    let maps = world.api::<ConfigMap>();
+    let fixture = Fixture::start().await;
+    let maps = fixture.api::<ConfigMap>();
     let made: ConfigMap =
-        world.create(json!({"metadata": {"name": "a", "labels": {"x": "1"}}})).await;
+        fixture.create(json!({"metadata": {"name": "a", "labels": {"x": "1"}}})).await;
     let version = made.metadata.resource_version.unwrap();
     let stream = maps.watch(&WatchParams::default(), &version).await.unwrap();
     let mut stream = stream.boxed();
@@ -283,33 +283,34 @@ async fn the_kube_client_creates_lists_patches_watches_and_deletes() {
         }
     }
     assert_eq!(seen, ["modified", "modified", "deleted"]);
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_cluster_is_refused_and_a_good_one_scales_by_the_scale_door() {
-    let world = World::start().await;
-    let clusters = world.api::<RedisCluster>();
+    let fixture = Fixture::start().await;
+    let clusters = fixture.api::<RedisCluster>();
     let of = ApiResource::erase::<RedisCluster>(&());
     let any: kube::Api<DynamicObject> =
-        kube::Api::namespaced_with(world.client.clone(), "default", &of);
+        kube::Api::namespaced_with(fixture.client.clone(), "default", &of);
     let bad: DynamicObject = serde_json::from_value(json!({"apiVersion": "holdfast.dev/v1alpha1",
         "kind": "RedisCluster", "metadata": {"name": "bad"}, "spec": {"shards": 0}}))
     .unwrap();
     let refused = any.create(&PostParams::default(), &bad).await.unwrap_err();
     assert!(refused.to_string().contains("spec.shards: Invalid value: 0"), "{refused}");
     let _: RedisCluster =
-        world.create(json!({"metadata": {"name": "cache"}, "spec": {"shards": 3}})).await;
+        fixture.create(json!({"metadata": {"name": "cache"}, "spec": {"shards": 3}})).await;
     let patch = Patch::Merge(json!({"spec": {"replicas": 5}}));
     clusters.patch_scale("cache", &PatchParams::default(), &patch).await.unwrap();
     assert_eq!(clusters.get("cache").await.unwrap().spec.shards, 5);
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_gets_in_without_the_token() {
-    let world = World::start().await;
-    let mut kubeconfig = kube::config::Kubeconfig::read_from(&world.kubernetes.kubeconfig).unwrap();
+    let fixture = Fixture::start().await;
+    let mut kubeconfig =
+        kube::config::Kubeconfig::read_from(&fixture.kubernetes.kubeconfig).unwrap();
     for user in &mut kubeconfig.auth_infos {
         user.auth_info.as_mut().unwrap().token = Some("guess".to_owned().into());
     }
@@ -318,13 +319,13 @@ async fn nobody_gets_in_without_the_token() {
     let client = kube::Client::try_from(config).unwrap();
     let refused = kube::Api::<Pod>::default_namespaced(client).get("x").await.unwrap_err();
     assert!(matches!(&refused, kube::Error::Api(e) if e.code == 401), "{refused}");
-    world.stop().await;
+    fixture.stop().await;
 }
 
 #[test]
 fn a_manifest_is_applied_document_by_document_and_refused_with_its_name() {
     let mut store = bootstrap::empty_store(1);
-    bootstrap::furnish(&mut store, 0).unwrap();
+    bootstrap::seed_objects(&mut store, 0).unwrap();
     let api = Api::new(store);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("m.yaml");

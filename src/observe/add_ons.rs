@@ -15,7 +15,7 @@ use super::ownership::is_own;
 use crate::api::RedisCluster;
 use crate::facts::ObjectFact;
 use crate::resources::{Kind, nodes_name};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 
 const AGE_MAX: Duration = Duration::from_mins(1);
@@ -36,14 +36,19 @@ impl AddOns {
     }
 
     /// What cannot be read is left out: the apply of what is wished for tells the reason.
-    pub(super) async fn look(&mut self, world: &World, key: &ClusterKey, cluster: &RedisCluster) {
+    pub(super) async fn refresh(
+        &mut self,
+        ctx: &OperatorContext,
+        key: &ClusterKey,
+        cluster: &RedisCluster,
+    ) {
         if self.read_at.is_some_and(|at| self.are_absent || at.elapsed() < AGE_MAX) {
             return;
         }
         *self = Self { facts: Vec::new(), read_at: Some(Instant::now()), are_absent: true };
         for kind in [Kind::Certificate, Kind::PodMonitor] {
             let api: Api<DynamicObject> =
-                Api::namespaced_with(world.client.clone(), &key.namespace, &kind.resource());
+                Api::namespaced_with(ctx.client.clone(), &key.namespace, &kind.resource());
             match timeout(BRIEF_DEADLINE, api.get(&nodes_name(&key.name))).await {
                 Ok(Err(::kube::Error::Api(status))) if matches!(status.code, 403 | 404) => continue,
                 Ok(Ok(object)) if !is_own(kind, &object, cluster) => continue,

@@ -31,7 +31,7 @@ const SETTLE: Duration = Duration::from_millis(1500);
 /// Departed pods that are remembered at most.
 const DEPARTED_MAX: usize = 64;
 
-struct Life {
+struct KnownIncarnation {
     incarnation: Incarnation,
     together_since: Option<(String, Instant)>,
 }
@@ -58,12 +58,12 @@ impl LateAnswers {
 
 /// What is remembered of one cluster.
 #[derive(Default)]
-pub struct Memory {
+pub struct ClusterHistory {
     /// Uid of the object.
     owner: String,
     silent_since: BTreeMap<String, Instant>,
     answering: BTreeMap<String, Answering>,
-    lives: BTreeMap<String, Life>,
+    incarnations: BTreeMap<String, KnownIncarnation>,
     spent_containers: BTreeSet<String>,
     seen: BTreeMap<String, PodFact>,
     secrets: BTreeMap<SecretPurpose, (Secret, Instant)>,
@@ -81,7 +81,7 @@ pub struct Memory {
     settling: bool,
 }
 
-impl Memory {
+impl ClusterHistory {
     /// Forgets all when another object has taken the name, which may happen between two looks.
     pub(super) fn belong_to(&mut self, uid: String) {
         if self.owner != uid {
@@ -187,9 +187,10 @@ impl Memory {
         self.settling = false;
         for pod in &mut observed.pods {
             self.note_ended_container(pod);
-            self.learn_life(pod, now);
+            self.learn_incarnation(pod, now);
             self.note_served(pod);
-            pod.incarnation = self.lives.get(&pod.uid).map(|life| life.incarnation.clone());
+            pod.incarnation =
+                self.incarnations.get(&pod.uid).map(|incarnation| incarnation.incarnation.clone());
             // A view names every other node, and is of no use once the pod is gone.
             let view = std::mem::replace(&mut pod.view, NodeView::NotAsked);
             self.seen.insert(pod.uid.clone(), pod.clone());
@@ -217,10 +218,10 @@ impl Memory {
         }
     }
 
-    fn learn_life(&mut self, pod: &PodFact, now: Instant) {
+    fn learn_incarnation(&mut self, pod: &PodFact, now: Instant) {
         let Some(state) = pod.view.state() else { return };
         let Ok(node_id) = state.node_id.parse() else { return };
-        let new_life = || Life {
+        let new_incarnation = || KnownIncarnation {
             incarnation: Incarnation {
                 node_id,
                 boot_id: state.boot_id.clone(),
@@ -229,29 +230,29 @@ impl Memory {
             },
             together_since: None,
         };
-        let life = self.lives.entry(pod.uid.clone()).or_insert_with(new_life);
-        if life.incarnation.boot_id != state.boot_id {
-            let last = std::mem::replace(life, new_life());
+        let incarnation = self.incarnations.entry(pod.uid.clone()).or_insert_with(new_incarnation);
+        if incarnation.incarnation.boot_id != state.boot_id {
+            let last = std::mem::replace(incarnation, new_incarnation());
             self.spent_containers.insert(last.incarnation.container_id);
         }
-        life.incarnation.node_id = node_id;
-        life.incarnation.config_epoch = state.config_epoch;
-        if !life.incarnation.container_id.is_empty() {
+        incarnation.incarnation.node_id = node_id;
+        incarnation.incarnation.config_epoch = state.config_epoch;
+        if !incarnation.incarnation.container_id.is_empty() {
             return;
         }
         self.settling = true;
         let container = &pod.container.running_id;
         if container.is_empty() || self.spent_containers.contains(container) {
-            life.together_since = None;
+            incarnation.together_since = None;
             return;
         }
-        match &life.together_since {
+        match &incarnation.together_since {
             Some((seen, since)) if seen == container => {
                 if now.duration_since(*since) >= SETTLE {
-                    life.incarnation.container_id.clone_from(container);
+                    incarnation.incarnation.container_id.clone_from(container);
                 }
             }
-            _ => life.together_since = Some((container.clone(), now)),
+            _ => incarnation.together_since = Some((container.clone(), now)),
         }
     }
 
@@ -262,17 +263,17 @@ impl Memory {
         let answers: Vec<&NodeState> =
             observed.pods.iter().filter_map(|p| p.view.state()).collect();
         let complete = observed.pods.iter().all(|p| p.view.state().is_some());
-        let lives = &self.lives;
+        let incarnations = &self.incarnations;
         self.seen.retain(|uid, _| {
             if present.contains(uid.as_str()) {
                 return true;
             }
-            let Some(life) = lives.get(uid) else { return false };
-            let id = life.incarnation.node_id.to_string();
-            let lives_on = answers.iter().any(|state| state.node_id == id);
+            let Some(incarnation) = incarnations.get(uid) else { return false };
+            let id = incarnation.incarnation.node_id.to_string();
+            let still_exists = answers.iter().any(|state| state.node_id == id);
             let spoken_of = answers.iter().any(|state| state.peers.iter().any(|p| p.node_id == id));
             // While somebody is silent, he may still speak of it.
-            !lives_on && (spoken_of || !complete || answers.is_empty())
+            !still_exists && (spoken_of || !complete || answers.is_empty())
         });
         let gone: Vec<String> =
             self.seen.keys().filter(|uid| !present.contains(uid.as_str())).cloned().collect();
@@ -281,7 +282,7 @@ impl Memory {
         }
         let seen = &self.seen;
         self.silent_since.retain(|uid, _| seen.contains_key(uid));
-        self.lives.retain(|uid, _| seen.contains_key(uid));
+        self.incarnations.retain(|uid, _| seen.contains_key(uid));
         if present.is_empty() && self.seen.is_empty() {
             self.spent_containers.clear();
         }
@@ -300,7 +301,10 @@ impl Memory {
             .map(|(uid, pod)| PodFact {
                 view: silent(uid),
                 ready: false,
-                incarnation: self.lives.get(uid).map(|life| life.incarnation.clone()),
+                incarnation: self
+                    .incarnations
+                    .get(uid)
+                    .map(|incarnation| incarnation.incarnation.clone()),
                 ..pod.clone()
             })
             .collect();

@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::ownership::is_own;
-use super::{Memory, ObserveError};
+use super::{ClusterHistory, ObserveError};
 use crate::api::{
     ANNOTATION_APPLIED, ANNOTATION_OPTIONS, LABEL_REVISION, LABEL_ROLE, LABEL_SHARD, LABEL_ZONE,
     RedisCluster,
@@ -29,9 +29,9 @@ use crate::facts::{
     OomKill, PodFact, StatefulSetFact, VolumeFact,
 };
 use crate::resources::{AGAINST_PRUNING, Kind, claim_name, pod_name};
-use crate::runtime::World;
-use crate::runtime::cache::entry::Shelved;
-use crate::runtime::cache::{ClusterKey, Shelves};
+use crate::runtime::OperatorContext;
+use crate::runtime::cache::entry::Cacheable;
+use crate::runtime::cache::{Caches, ClusterKey};
 
 /// Name of the node's container in its pod.
 const CONTAINER: &str = "node";
@@ -52,12 +52,12 @@ pub(super) const BRIEF_DEADLINE: Duration = Duration::from_secs(1);
 const SECRET_AGE_MAX: Duration = Duration::from_mins(1);
 
 pub(super) fn stateful_sets(
-    shelves: &Shelves,
+    caches: &Caches,
     key: &ClusterKey,
     object: &RedisCluster,
 ) -> Vec<StatefulSetFact> {
     let uid = object.uid().unwrap_or_default();
-    let sets = shelves.stateful_sets.of(key);
+    let sets = caches.stateful_sets.of(key);
     let own = sets.iter().filter(|set| is_own(Kind::StatefulSet, set.as_ref(), object));
     own.filter_map(|set| stateful_set(set, &uid)).collect()
 }
@@ -96,16 +96,16 @@ fn is_left_behind(owned: &impl ResourceExt, cluster_uid: &str) -> bool {
         && owners.iter().all(|o| o.kind == kind && is_ours(&o.api_version) && o.uid != cluster_uid)
 }
 
-pub(super) fn pods(shelves: &Shelves, key: &ClusterKey) -> Vec<PodFact> {
-    let mut pods: Vec<_> = shelves.pods.of(key).iter().filter_map(|pod| pod_fact(pod)).collect();
+pub(super) fn pods(caches: &Caches, key: &ClusterKey) -> Vec<PodFact> {
+    let mut pods: Vec<_> = caches.pods.of(key).iter().filter_map(|pod| pod_fact(pod)).collect();
     // A copy of a pod, as for debugging, has its labels too.
     pods.retain(|pod| pod.name == pod_name(&key.name, pod.shard, pod.ordinal));
     pods
 }
 
 /// Pods that have gone since the last pass, as they were last seen.
-pub(super) fn ended_pods(shelves: &Shelves, key: &ClusterKey) -> Vec<PodFact> {
-    shelves.take_ended(key).iter().filter_map(|pod| pod_fact(pod)).collect()
+pub(super) fn ended_pods(caches: &Caches, key: &ClusterKey) -> Vec<PodFact> {
+    caches.take_ended(key).iter().filter_map(|pod| pod_fact(pod)).collect()
 }
 
 fn pod_fact(pod: &Pod) -> Option<PodFact> {
@@ -185,8 +185,8 @@ fn ended(terminated: &ContainerStateTerminated) -> Option<EndedContainer> {
     Some(EndedContainer { id, finished_at_ms })
 }
 
-pub(super) fn volumes(shelves: &Shelves, key: &ClusterKey) -> Vec<VolumeFact> {
-    let mut claims: Vec<_> = shelves.volumes.of(key).iter().filter_map(|c| volume(c)).collect();
+pub(super) fn volumes(caches: &Caches, key: &ClusterKey) -> Vec<VolumeFact> {
+    let mut claims: Vec<_> = caches.volumes.of(key).iter().filter_map(|c| volume(c)).collect();
     // A clone of a claim, as for a backup, has its labels too.
     claims.retain(|claim| claim.name == claim_name(&key.name, claim.shard, claim.ordinal));
     claims
@@ -221,19 +221,19 @@ fn storage(amounts: Option<&BTreeMap<String, Quantity>>) -> u64 {
 }
 
 pub(super) fn objects(
-    shelves: &Shelves,
+    caches: &Caches,
     key: &ClusterKey,
     cluster: &RedisCluster,
 ) -> Vec<ObjectFact> {
-    fn own<K: Shelved>(kind: Kind, all: Vec<Arc<K>>, cluster: &RedisCluster) -> Vec<ObjectFact> {
+    fn own<K: Cacheable>(kind: Kind, all: Vec<Arc<K>>, cluster: &RedisCluster) -> Vec<ObjectFact> {
         let own = all.iter().filter(|object| is_own(kind, object.as_ref(), cluster));
         own.map(|object| fact(kind, object.as_ref())).collect()
     }
-    let mut facts = own(Kind::ServiceAccount, shelves.accounts.of(key), cluster);
-    facts.extend(own(Kind::ConfigMap, shelves.config_maps.of(key), cluster));
-    facts.extend(own(Kind::Service, shelves.services.of(key), cluster));
-    facts.extend(own(Kind::NetworkPolicy, shelves.network_policies.of(key), cluster));
-    facts.extend(own(Kind::PodDisruptionBudget, shelves.budgets.of(key), cluster));
+    let mut facts = own(Kind::ServiceAccount, caches.accounts.of(key), cluster);
+    facts.extend(own(Kind::ConfigMap, caches.config_maps.of(key), cluster));
+    facts.extend(own(Kind::Service, caches.services.of(key), cluster));
+    facts.extend(own(Kind::NetworkPolicy, caches.network_policies.of(key), cluster));
+    facts.extend(own(Kind::PodDisruptionBudget, caches.budgets.of(key), cluster));
     facts
 }
 
@@ -266,12 +266,12 @@ impl Passwords {
 
 /// Reads the Secrets by name: at once while one is missing or left behind, otherwise once a minute.
 pub(super) async fn secrets(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     object: &RedisCluster,
-    memory: &mut Memory,
+    history: &mut ClusterHistory,
 ) -> Result<Passwords, ObserveError> {
-    let api: Api<Secret> = Api::namespaced(world.client.clone(), &key.namespace);
+    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &key.namespace);
     let mut passwords = Passwords { facts: Vec::new(), values: BTreeMap::new() };
     let (user, uid) = (&object.spec.auth.default_user, object.uid().unwrap_or_default());
     for purpose in SecretPurpose::ALL {
@@ -279,12 +279,12 @@ pub(super) async fn secrets(
             continue;
         }
         let name = purpose.secret_name(&key.name);
-        let secret = match memory.secret(purpose, SECRET_AGE_MAX) {
+        let secret = match history.secret(purpose, SECRET_AGE_MAX) {
             Some(secret) => Some(secret),
             None => {
                 let secret =
                     within(SECRET_DEADLINE, &format!("Secret {name}"), api.get_opt(&name)).await?;
-                memory.keep_secret(purpose, secret.clone().filter(|s| !is_left_behind(s, &uid)));
+                history.keep_secret(purpose, secret.clone().filter(|s| !is_left_behind(s, &uid)));
                 secret
             }
         };
@@ -308,8 +308,11 @@ pub(super) fn secret_fact(secret: &Secret, cluster_uid: &str) -> ObjectFact {
 
 /// Asks for the machines of pods that do not answer or are gone: only there a death may have to
 /// be proven. What cannot be read is left out, and nothing is proven by that.
-pub(super) async fn machines(world: &World, observed: &Observed) -> BTreeMap<String, MachineFact> {
-    if !world.node_access {
+pub(super) async fn machines(
+    ctx: &OperatorContext,
+    observed: &Observed,
+) -> BTreeMap<String, MachineFact> {
+    if !ctx.node_access {
         return BTreeMap::new();
     }
     let silent = observed.pods.iter().filter(|p| matches!(p.view, NodeView::Silent { .. }));
@@ -319,7 +322,7 @@ pub(super) async fn machines(world: &World, observed: &Observed) -> BTreeMap<Str
     names.sort();
     names.dedup();
     let asked = names.into_iter().map(|name| async move {
-        match machine(world, &name).await {
+        match machine(ctx, &name).await {
             Ok(fact) => Some((name, fact)),
             Err(e) => {
                 tracing::warn!(machine = name, error = %e, "A machine could not be looked at.");
@@ -331,24 +334,28 @@ pub(super) async fn machines(world: &World, observed: &Observed) -> BTreeMap<Str
 }
 
 /// Kubernetes before 1.35 does not tell a pod its zone: then its machine is asked, once.
-pub(super) async fn learn_zones(world: &World, pods: &[PodFact], memory: &mut Memory) {
-    if !world.node_access {
+pub(super) async fn learn_zones(
+    ctx: &OperatorContext,
+    pods: &[PodFact],
+    history: &mut ClusterHistory,
+) {
+    if !ctx.node_access {
         return;
     }
-    let nodes: Api<Node> = Api::all(world.client.clone());
-    memory.zones.retain(|machine, _| pods.iter().any(|pod| pod.machine == *machine));
+    let nodes: Api<Node> = Api::all(ctx.client.clone());
+    history.zones.retain(|machine, _| pods.iter().any(|pod| pod.machine == *machine));
     for pod in pods.iter().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
-        if !memory.zones.contains_key(&pod.machine) {
+        if !history.zones.contains_key(&pod.machine) {
             let asked = within(BRIEF_DEADLINE, &pod.machine, nodes.get_opt(&pod.machine));
             let Ok(node) = asked.await else { return };
             let zone = node.and_then(|node| node.labels().get(LABEL_ZONE).cloned());
-            memory.zones.insert(pod.machine.clone(), zone.unwrap_or_default());
+            history.zones.insert(pod.machine.clone(), zone.unwrap_or_default());
         }
     }
 }
 
-async fn machine(world: &World, name: &str) -> Result<MachineFact, ObserveError> {
-    let nodes: Api<Node> = Api::all(world.client.clone());
+async fn machine(ctx: &OperatorContext, name: &str) -> Result<MachineFact, ObserveError> {
+    let nodes: Api<Node> = Api::all(ctx.client.clone());
     let node = within(BRIEF_DEADLINE, &format!("Node {name}"), nodes.get_opt(name)).await?;
     let taints = node.as_ref().and_then(|n| n.spec.as_ref()).and_then(|s| s.taints.as_ref());
     Ok(MachineFact {

@@ -14,9 +14,9 @@ use futures::future::join_all;
 use holdfast_wire::state::NodeState;
 use redis::Value;
 
-use super::history::{LateAnswers, Memory};
+use super::history::{ClusterHistory, LateAnswers};
 use crate::facts::{NodeView, PodFact};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::link::{Endpoint, LinkError, Links};
 
@@ -24,7 +24,7 @@ use crate::runtime::link::{Endpoint, LinkError, Links};
 const CONTROL_PORT: u16 = 16380;
 
 /// How long a node that was silent before is waited for.
-const PATIENCE_WITH_SILENT: Duration = Duration::from_millis(150);
+const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Where the control port of a pod is; `None` while the pod has no address.
 pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
@@ -34,21 +34,21 @@ pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
 }
 
 pub(super) async fn ask_all(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     pods: &mut [PodFact],
     password: &str,
-    memory: &mut Memory,
+    history: &mut ClusterHistory,
 ) {
     let asked = pods.iter().map(|pod| {
-        let was_silent = memory.is_silent(&pod.uid);
-        let late = memory.late_answers();
+        let was_silent = history.is_silent(&pod.uid);
+        let late = history.late_answers();
         async move {
             let at = endpoint(key, pod).filter(|_| may_answer(pod))?;
             let answer = if was_silent {
-                ask_briefly(world, key, at, password, late).await
+                ask_briefly(ctx, key, at, password, late).await
             } else {
-                ask(&world.links, &at, password).await
+                ask(&ctx.links, &at, password).await
             };
             Some(answer.and_then(|state| same_pod(pod, state)))
         }
@@ -58,13 +58,13 @@ pub(super) async fn ask_all(
         pod.view = match answer {
             None if pod.ip.is_empty() => NodeView::NotAsked,
             // It has an address and was not worth asking; it may yet be a member.
-            None => NodeView::Silent { for_ms: memory.silent(&pod.uid) },
+            None => NodeView::Silent { for_ms: history.silent(&pod.uid) },
             Some(Ok(state)) => NodeView::Answered {
-                for_ms: memory.answered(&pod.uid, &state),
+                for_ms: history.answered(&pod.uid, &state),
                 state: Box::new(state),
             },
             Some(Err(why)) => {
-                let for_ms = memory.silent(&pod.uid);
+                let for_ms = history.silent(&pod.uid);
                 if for_ms == 0 {
                     tracing::info!(
                         namespace = key.namespace, cluster = key.name, pod = pod.name,
@@ -84,26 +84,26 @@ fn may_answer(pod: &PodFact) -> bool {
 }
 
 async fn ask_briefly(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     at: Endpoint,
     password: &str,
     late: LateAnswers,
 ) -> Result<NodeState, LinkError> {
-    let (links, wake) = (Arc::clone(&world.links), world.wake.clone());
+    let (links, wake) = (Arc::clone(&ctx.links), ctx.wake.clone());
     let (key, password) = (key.clone(), password.to_owned());
     let deadline = LinkError::Deadline((at.address, at.port).into());
     let whole = tokio::spawn(async move {
         let started = tokio::time::Instant::now();
         let answer = ask(&links, &at, &password).await;
-        if answer.is_ok() && started.elapsed() > PATIENCE_WITH_SILENT {
+        if answer.is_ok() && started.elapsed() > SILENT_NODE_TIMEOUT {
             late.add(&at.pod_uid);
             // The receiver is gone only when the operator ends.
             let _ = wake.send(key);
         }
         answer
     });
-    match tokio::time::timeout(PATIENCE_WITH_SILENT, whole).await {
+    match tokio::time::timeout(SILENT_NODE_TIMEOUT, whole).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(_)) | Err(_) => Err(deadline),
     }

@@ -15,7 +15,7 @@ use k8s_openapi::api::events::v1::Event;
 
 use super::kube::{BRIEF_DEADLINE, within};
 use crate::facts::{Observed, Obstacle, ObstacleKind, PodFact};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 use crate::runtime::cache::entry::version_of;
 
@@ -53,14 +53,14 @@ pub(super) struct Obstacles(BTreeMap<(String, ObstacleKind), Stuck>);
 
 impl Obstacles {
     /// Without `may_read`, events are taken from memory.
-    pub(super) async fn look(
+    pub(super) async fn refresh(
         &mut self,
-        world: &World,
+        ctx: &OperatorContext,
         key: &ClusterKey,
         observed: &Observed,
         may_read: bool,
     ) -> Vec<Obstacle> {
-        let suspects = suspects(world, key, observed);
+        let suspects = suspects(ctx, key, observed);
         self.0.retain(|(uid, kind), _| suspects.iter().any(|s| (&s.uid, &s.kind) == (uid, kind)));
         let (mut obstacles, mut explained) = (Vec::new(), 0);
         for Suspect { kind, about, uid, reason } in suspects {
@@ -72,7 +72,7 @@ impl Obstacles {
             explained += 1;
             let is_due = stuck.event.as_ref().is_none_or(|(_, at)| at.elapsed() >= EVENTS_AGE_MAX);
             if reason.is_none() && is_due && may_read {
-                stuck.event = Some((newest_warning(world, key, &uid).await, Instant::now()));
+                stuck.event = Some((newest_warning(ctx, key, &uid).await, Instant::now()));
             }
             if let Some(reason) = reason.or_else(|| stuck.event.clone()?.0) {
                 let reason = reason.chars().take(MESSAGE_CHARS_MAX).collect();
@@ -84,7 +84,7 @@ impl Obstacles {
 }
 
 /// Causes come before their effects: a pod is unschedulable because its claim has no volume.
-fn suspects(world: &World, key: &ClusterKey, observed: &Observed) -> Vec<Suspect> {
+fn suspects(ctx: &OperatorContext, key: &ClusterKey, observed: &Observed) -> Vec<Suspect> {
     let mut suspects = Vec::new();
     let mut add = |kind, what: &str, name: &str, uid: &str, reason| {
         let (about, uid) = (format!("{what} {name}"), uid.to_owned());
@@ -99,7 +99,7 @@ fn suspects(world: &World, key: &ClusterKey, observed: &Observed) -> Vec<Suspect
     let is_waiting =
         |pod: &&PodFact| !pod.deleting && (pod.container.running_id.is_empty() || pod.is_held_up);
     for pod in observed.pods.iter().filter(is_waiting) {
-        let Some(live) = world.shelves.pods.get(key, &pod.name) else { continue };
+        let Some(live) = ctx.shelves.pods.get(key, &pod.name) else { continue };
         let mut claims = observed.volumes.iter().filter(|claim| claim.capacity_bytes == 0);
         if let Some(claim) = claims.find(|c| (c.shard, c.ordinal) == (pod.shard, pod.ordinal)) {
             let what = "PersistentVolumeClaim";
@@ -148,8 +148,8 @@ fn waiting(container: &ContainerStatus) -> Option<String> {
     Some(format!("container {}: {why}", container.name))
 }
 
-async fn newest_warning(world: &World, key: &ClusterKey, uid: &str) -> Option<String> {
-    let api: Api<Event> = Api::namespaced(world.client.clone(), &key.namespace);
+async fn newest_warning(ctx: &OperatorContext, key: &ClusterKey, uid: &str) -> Option<String> {
+    let api: Api<Event> = Api::namespaced(ctx.client.clone(), &key.namespace);
     let about = ListParams::default().fields(&format!("regarding.uid={uid}"));
     let events = match within(BRIEF_DEADLINE, "events", api.list(&about)).await {
         Ok(events) => events.items,

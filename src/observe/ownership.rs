@@ -9,12 +9,12 @@ use ::kube::{Api, ResourceExt};
 use futures::stream::{self, StreamExt};
 
 use super::kube::{SECRET_DEADLINE, within};
-use super::{ObserveError, Seen};
+use super::{Observation, ObserveError};
 use crate::api::{ANNOTATION_APPLIED, LABEL_CLUSTER, RedisCluster};
 use crate::facts::{Observed, TakenName};
 use crate::plan::{Plan, Step};
 use crate::resources::{Kind, is_child_name};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 
 const LOOKUPS_AT_ONCE: usize = 8;
 
@@ -38,35 +38,41 @@ pub(super) fn is_own(kind: Kind, object: &impl ResourceExt, cluster: &RedisClust
 
 /// Looks up the names of the objects that a plan would create, and adds those that are not free to
 /// the observation. True when there is one, so that the plan must be made again.
-pub async fn check_names(world: &World, seen: &mut Seen, plan: &Plan) -> bool {
+pub async fn check_names(
+    ctx: &OperatorContext,
+    observation: &mut Observation,
+    plan: &Plan,
+) -> bool {
     let mut lookups = Vec::new();
     for step in &plan.steps {
         match step {
-            Step::Apply(object) if !is_observed(&seen.observed, object.kind, &object.name) => {
+            Step::Apply(object)
+                if !is_observed(&observation.observed, object.kind, &object.name) =>
+            {
                 let secret = object.manifest["spec"]["secretName"].as_str().map(str::to_owned);
                 lookups.push((object.kind, object.name.clone(), secret));
             }
             // Creation replaces nothing, but never succeeds beside a Secret that lacks the key.
             Step::CreateSecret(purpose) => {
-                let name = purpose.secret_name(&seen.key.name);
-                if is_observed(&seen.observed, Kind::Secret, &name) {
+                let name = purpose.secret_name(&observation.key.name);
+                if is_observed(&observation.observed, Kind::Secret, &name) {
                     lookups.push((Kind::Secret, name, None));
                 }
             }
             _ => {}
         }
     }
-    let cluster = &*seen.object;
+    let cluster = &*observation.object;
     let answers = stream::iter(lookups).map(|(kind, name, secret)| async move {
-        let (is_certain, why) = match holder(world, cluster, kind, &name, secret).await {
+        let (is_certain, why) = match holder(ctx, cluster, kind, &name, secret).await {
             Ok(why) => (true, why?),
             Err(error) => (false, error.to_string()),
         };
         Some(TakenName { kind, name, why, is_certain })
     });
     let answers: Vec<_> = answers.buffered(LOOKUPS_AT_ONCE).collect().await;
-    seen.observed.taken_names = answers.into_iter().flatten().collect();
-    !seen.observed.taken_names.is_empty()
+    observation.observed.taken_names = answers.into_iter().flatten().collect();
+    !observation.observed.taken_names.is_empty()
 }
 
 fn is_observed(observed: &Observed, kind: Kind, name: &str) -> bool {
@@ -78,13 +84,13 @@ fn is_observed(observed: &Observed, kind: Kind, name: &str) -> bool {
 
 /// Why the name is not free. `secret` is the one that cert-manager would write for a Certificate.
 async fn holder(
-    world: &World,
+    ctx: &OperatorContext,
     cluster: &RedisCluster,
     kind: Kind,
     name: &str,
     secret: Option<String>,
 ) -> Result<Option<String>, ObserveError> {
-    if let Some(found) = find(world, cluster, kind, name).await? {
+    if let Some(found) = find(ctx, cluster, kind, name).await? {
         let owner = found.owner_references().first().map(|o| format!("{} {}", o.kind, o.name));
         let other = || Some(format!("RedisCluster {}", found.labels().get(LABEL_CLUSTER)?));
         let other = other().filter(|_| found.annotations().contains_key(ANNOTATION_APPLIED));
@@ -94,21 +100,21 @@ async fn holder(
         }));
     }
     let Some(secret) = secret else { return Ok(None) };
-    let found = find(world, cluster, Kind::Secret, &secret).await?;
+    let found = find(ctx, cluster, Kind::Secret, &secret).await?;
     let foreign = found.filter(|s| s.annotations().get(CERTIFICATE_NAME).is_none_or(|c| c != name));
     Ok(foreign.map(|_| format!("cert-manager would overwrite the existing Secret {secret}")))
 }
 
 /// The operator may list the kinds that it watches, and get the others.
 async fn find(
-    world: &World,
+    ctx: &OperatorContext,
     cluster: &RedisCluster,
     kind: Kind,
     name: &str,
 ) -> Result<Option<DynamicObject>, ObserveError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<DynamicObject> =
-        Api::namespaced_with(world.client.clone(), &namespace, &kind.resource());
+        Api::namespaced_with(ctx.client.clone(), &namespace, &kind.resource());
     let lookup = async {
         if kind == Kind::Secret || kind.comes_with().is_some() {
             return match api.get(name).await {

@@ -16,11 +16,11 @@ use k8s_openapi::api::core::v1::Secret;
 
 use self::certificate::Bundle;
 use super::kube::{SECRET_DEADLINE, secret_fact, within};
-use super::{Memory, ObserveError};
+use super::{ClusterHistory, ObserveError};
 use crate::api::{RedisCluster, RedisClusterSpec, SecretKey};
 use crate::facts::{CertificateFact, Observed, PodFact};
 use crate::resources::{PasswordDigest, users_name};
-use crate::runtime::World;
+use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 
 /// Time after which a Secret is read again.
@@ -48,13 +48,13 @@ impl SecretFacts {
 
 /// Puts what the object refers to into the facts.
 pub(super) async fn observe(
-    world: &World,
+    ctx: &OperatorContext,
     key: &ClusterKey,
     object: &RedisCluster,
-    memory: &mut Memory,
+    history: &mut ClusterHistory,
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
-    let api: Api<Secret> = Api::namespaced(world.client.clone(), &key.namespace);
+    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &key.namespace);
     let read = async |name: String| {
         let secret = within(SECRET_DEADLINE, &format!("Secret {name}"), api.get_opt(&name)).await;
         secret.map(|secret| (name, secret))
@@ -67,24 +67,24 @@ pub(super) async fn observe(
     names.retain(|name| is_name(name));
     let urgent = tls_secret.as_deref().filter(|_| may_get_new_pods(object, observed));
     let age_max = |name| if urgent == Some(name) { AGE_MAX_BEFORE_NEW_PODS } else { AGE_MAX };
-    let due = names.iter().filter(|name| !memory.knows_reference(name, age_max(**name)));
+    let due = names.iter().filter(|name| !history.knows_reference(name, age_max(**name)));
     for answer in join_all(due.map(|name| read((*name).to_owned()))).await {
         let (name, secret) = answer?;
-        memory.keep_reference(name, secret.as_ref().map(SecretFacts::of));
+        history.keep_reference(name, secret.as_ref().map(SecretFacts::of));
     }
     for reference in passwords {
-        let facts = memory.reference(&reference.name);
+        let facts = history.reference(&reference.name);
         if let Some(digest) = facts.and_then(|facts| facts.digests.get(&reference.key)) {
             observed.passwords.insert(reference.clone(), digest.clone());
         }
     }
     let name = users_name(&key.name);
-    if !memory.knows_users(AGE_MAX) {
+    if !history.knows_users(AGE_MAX) {
         let (_, secret) = read(name).await?;
         let uid = object.metadata.uid.as_deref().unwrap_or_default();
-        memory.keep_users(secret.map(|secret| secret_fact(&secret, uid)));
+        history.keep_users(secret.map(|secret| secret_fact(&secret, uid)));
     }
-    observed.objects.extend(memory.users().cloned());
+    observed.objects.extend(history.users().cloned());
     Ok(())
 }
 
@@ -104,11 +104,11 @@ fn may_get_new_pods(object: &RedisCluster, observed: &Observed) -> bool {
 pub(super) fn certificate(
     key: &ClusterKey,
     spec: &RedisClusterSpec,
-    memory: &Memory,
+    history: &ClusterHistory,
     observed: &Observed,
 ) -> Option<CertificateFact> {
     let tls = spec.tls.as_ref()?;
-    let secret = memory.reference(&tls.secret(&key.name)).map(|facts| &facts.certificate);
+    let secret = history.reference(&tls.secret(&key.name)).map(|facts| &facts.certificate);
     Some(certificate::judge(secret, key, (spec, tls), observed))
 }
 

@@ -22,14 +22,14 @@ pub(super) fn adopt(context: &Context<'_>, plan: &mut Plan) {
     let foreign = &context.topology.foreign;
     let is_unborn =
         !context.observed.carried.formed && context.topology.members.values().all(Member::is_empty);
-    let begins = is_unborn && are_one_story(foreign);
+    let begins = is_unborn && share_a_lineage(foreign);
     let is_complete = begins
         && context.every_pod_answers()
         && foreign.iter().all(|node| what_is_wrong(context, node).is_none());
     let entering: Vec<_> = foreign
         .iter()
         .filter(|node| what_is_wrong(context, node).is_none())
-        .filter(|node| is_complete || is_welcome(context, node))
+        .filter(|node| is_complete || may_rejoin(context, node))
         .collect();
     for node in foreign.iter().filter(|node| !node.pod.deleting) {
         let (pod, former) = (&node.pod.name, &node.state.cluster_id);
@@ -82,29 +82,29 @@ fn wins_slots(one: &Member<'_>, other: &Member<'_>) -> bool {
     one.state.config_epoch > other.state.config_epoch && one.slots.intersects(&other.slots)
 }
 
-fn are_acquainted(one: &Member<'_>, other: &Member<'_>) -> bool {
+fn know_each_other(one: &Member<'_>, other: &Member<'_>) -> bool {
     one.peers.contains_key(&other.id) || other.peers.contains_key(&one.id)
 }
 
 /// All were left by one cluster, or by one that was deleted while it took over the volumes of the
 /// one before it. What it had not taken over yet must not win against what it has written to.
-fn are_one_story(nodes: &[Member<'_>]) -> bool {
+fn share_a_lineage(nodes: &[Member<'_>]) -> bool {
     let fits = |one: &Member<'_>, other: &Member<'_>| {
         one.state.cluster_id == other.state.cluster_id
-            || are_acquainted(one, other) && !one.slots.intersects(&other.slots)
+            || know_each_other(one, other) && !one.slots.intersects(&other.slots)
     };
     nodes.iter().all(|one| nodes.iter().all(|other| fits(one, other)))
 }
 
 /// An acquaintance of a member that would take nothing from any owner.
-fn is_welcome(context: &Context<'_>, node: &Member<'_>) -> bool {
+fn may_rejoin(context: &Context<'_>, node: &Member<'_>) -> bool {
     let topology = &context.topology;
     let members = topology
         .members
         .values()
         .map(|member| (member.id, member.state.config_epoch, &member.slots));
     let heard = topology.heard.values().map(|heard| (heard.id, heard.config_epoch, &heard.slots));
-    topology.members.values().any(|member| are_acquainted(member, node))
+    topology.members.values().any(|member| know_each_other(member, node))
         && members.chain(heard).all(|(id, epoch, slots)| {
             id == node.id || epoch > node.state.config_epoch || !slots.intersects(&node.slots)
         })
@@ -115,5 +115,5 @@ pub(super) fn is_left_out(context: &Context<'_>, pod: &PodFact) -> bool {
     let mut volumes = context.kept_volumes(pod.shard);
     let node = context.topology.foreign.iter().find(|node| node.pod.uid == pod.uid);
     volumes.any(|volume| volume.ordinal == pod.ordinal)
-        && node.is_some_and(|node| node.state.stays_out && !is_welcome(context, node))
+        && node.is_some_and(|node| node.state.stays_out && !may_rejoin(context, node))
 }

@@ -61,8 +61,8 @@ impl<'a> Context<'a> {
         }
         // For a shard that goes the wish does not count (`replicas.rs`).
         let goes = shard >= self.cluster.shards && existing > 0;
-        let wished = if goes { existing } else { self.pods_per_shard() };
-        existing.max(wished).max(self.pods_with_kept_volumes(shard))
+        let desired = if goes { existing } else { self.pods_per_shard() };
+        existing.max(desired).max(self.pods_with_kept_volumes(shard))
     }
 
     /// Volumes of this shard that a former cluster has left: they are older than the object.
@@ -133,7 +133,7 @@ impl<'a> Context<'a> {
     }
 
     /// Every slot is owned by a member that serves and whose shard is wished for.
-    pub(super) fn is_covered_by_wished_shards(&self) -> bool {
+    pub(super) fn is_covered_by_desired_shards(&self) -> bool {
         let members = self.topology.members.values();
         self.topology.is_covered()
             && members

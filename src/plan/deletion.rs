@@ -15,7 +15,7 @@ use crate::validate::ValidatedCluster;
 
 /// Pods of a machine that is off never end. After so long the claims are deleted all the same, and
 /// the object is let go: Kubernetes removes each volume when nothing uses it any more.
-const PATIENCE_MS: i64 = 5 * 60_000;
+const TIMEOUT_MS: i64 = 5 * 60_000;
 
 /// True when the cluster goes; false when it is to be kept alive in spite of the deletion.
 pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut Plan) -> bool {
@@ -41,7 +41,7 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
         let (name, uid) = (set.name.clone(), set.uid.clone());
         plan.steps.push(Step::DeleteStatefulSet { name, uid });
     }
-    let is_overdue = observed.deleting_for_ms >= PATIENCE_MS;
+    let is_overdue = observed.deleting_for_ms >= TIMEOUT_MS;
     if !observed.stateful_sets.is_empty() || !(observed.pods.is_empty() || is_overdue) {
         let message = "volumes are deleted when the pods are gone".to_owned();
         plan.wait(WaitingFor::Deletion, &cluster.name, message);

@@ -14,7 +14,7 @@ use crate::api::{External, ExternalKind};
 use crate::facts::PodFact;
 use crate::resources::{EXTERNAL_PORT, Kind, external_name};
 
-pub(super) fn tell_addresses(context: &Context<'_>, plan: &mut Plan) {
+pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
     let external = &context.cluster.external;
     for member in context.topology.members.values().filter(|member| !member.pod.deleting) {
         let Some(told) = &member.state.external else {

@@ -13,9 +13,9 @@
 //! One order at a time: each changes epochs, and the next one is planned on what it made.
 //! Not known here: how sure a death is (`liveness.rs`).
 
-use super::liveness::{Fate, fate_of, replaced};
+use super::liveness::{Liveness, liveness_of, replaced};
 use super::step::{FailoverMode, Proof, Step};
-use super::topology::{Heard, Member, Topology};
+use super::topology::{Member, ReportedNode, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::api::{DataLossPolicy, QuorumLoss};
@@ -34,39 +34,39 @@ const AGREEMENT_MS: u64 = 10_000;
 const FILES_MS: u64 = 60_000;
 
 /// How long a primary whose pod is gone is left to hand over by itself, while members hear it.
-const PARTING_MS: u64 = 10_000;
+const TERMINATING_MS: u64 = 10_000;
 
 /// A primary that owns slots and does not serve.
-struct Down<'t, 'a> {
+struct FailedPrimary<'t, 'a> {
     id: NodeId,
     shard: Option<u16>,
     config_epoch: u64,
     offset: u64,
-    fate: Fate,
+    liveness: Liveness,
     /// Some member holds it for failed, or it says so itself.
     is_failed: bool,
-    how: How<'t, 'a>,
+    how: FailureKind<'t, 'a>,
 }
 
 /// In which way a primary does not serve.
-enum How<'t, 'a> {
+enum FailureKind<'t, 'a> {
     /// It answers, and has lost its data.
     Lame(&'t Member<'a>),
     /// It answers, and still reads its data.
     Loading,
     /// It does not answer.
-    Silent(&'t Heard),
+    Silent(&'t ReportedNode),
 }
 
 pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
     let topology = &context.topology;
     let mut ordered = false;
-    for down in downs(context) {
+    for down in failed_primaries(context) {
         let about = match down.shard {
             Some(shard) => shard_name(&context.cluster.name, shard),
             None => down.id.to_string(),
         };
-        if is_parting(topology, &down) {
+        if is_still_terminating(topology, &down) {
             let message =
                 "the primary's pod is gone, but it still serves and is about to hand over";
             plan.wait(WaitingFor::HandOver, &about, message.to_owned());
@@ -82,7 +82,7 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
                 );
             }
             Some(replica) => ordered |= order(context, &down, replica, &about, plan),
-            None if matches!(down.how, How::Loading) => {}
+            None if matches!(down.how, FailureKind::Loading) => {}
             None => without_copy(context, &down, &about, plan),
         }
     }
@@ -90,54 +90,55 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
 
 /// After a force deletion the process runs on until the kubelet tells it to end. Whoever took its
 /// place before that would lose what it acknowledges meanwhile; if it dies, the nodes notice.
-fn is_parting(topology: &Topology<'_>, down: &Down<'_, '_>) -> bool {
-    let is_heard = matches!(down.how, How::Silent(heard) if heard.connected && !heard.fail);
+fn is_still_terminating(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>) -> bool {
+    let is_heard = matches!(down.how, FailureKind::Silent(heard) if heard.connected && !heard.fail);
     is_heard
-        && down.fate.evidence.is_some()
-        && down.fate.proof.is_none()
-        && down.fate.for_ms < PARTING_MS
+        && down.liveness.evidence.is_some()
+        && down.liveness.proof.is_none()
+        && down.liveness.for_ms < TERMINATING_MS
         && has_majority(topology, down)
 }
 
-fn downs<'t, 'a>(context: &'t Context<'a>) -> Vec<Down<'t, 'a>> {
+fn failed_primaries<'t, 'a>(context: &'t Context<'a>) -> Vec<FailedPrimary<'t, 'a>> {
     let topology = &context.topology;
     let members = topology.members.values().filter(|member| !member.slots.is_empty());
     let answering = members.filter(|member| member.is_lame() || member.is_loading());
     let silent = topology.heard.values().filter(|heard| !heard.slots.is_empty());
-    let silent = silent.map(|heard| Down {
+    let silent = silent.map(|heard| FailedPrimary {
         id: heard.id,
         shard: heard.shard,
         config_epoch: heard.config_epoch,
         offset: heard.offset,
-        fate: fate_of(heard, topology, context.observed),
+        liveness: liveness_of(heard, topology, context.observed),
         is_failed: heard.fail,
-        how: How::Silent(heard),
+        how: FailureKind::Silent(heard),
     });
-    let mut downs: Vec<_> = answering.map(|member| down_member(member)).chain(silent).collect();
-    downs.sort_by_key(|down| (down.shard, down.id));
-    downs
+    let mut failed_primaries: Vec<_> =
+        answering.map(|member| down_member(member)).chain(silent).collect();
+    failed_primaries.sort_by_key(|down| (down.shard, down.id));
+    failed_primaries
 }
 
-fn down_member<'t, 'a>(member: &'t Member<'a>) -> Down<'t, 'a> {
+fn down_member<'t, 'a>(member: &'t Member<'a>) -> FailedPrimary<'t, 'a> {
     let boot_id = member.state.boot_id.clone();
     let proof =
         if member.is_lame() { Proof::Lame } else { Proof::NewerBoot { boot_id: boot_id.clone() } };
-    Down {
+    FailedPrimary {
         id: member.id,
         shard: Some(member.pod.shard),
         config_epoch: member.state.config_epoch,
         offset: 0,
-        fate: Fate { evidence: None, proof: Some(proof), boot_id, for_ms: member.for_ms },
+        liveness: Liveness { evidence: None, proof: Some(proof), boot_id, for_ms: member.for_ms },
         is_failed: true,
-        how: if member.is_lame() { How::Lame(member) } else { How::Loading },
+        how: if member.is_lame() { FailureKind::Lame(member) } else { FailureKind::Loading },
     }
 }
 
 /// Tells every member that does not know it yet. Only where a replica could follow: a primary
 /// without one comes back or does not, whatever the others think of it.
-fn declare_dead(topology: &Topology<'_>, down: &Down<'_, '_>, plan: &mut Plan) {
-    let Some(evidence) = &down.fate.evidence else { return };
-    if down.fate.proof.is_none() && !has_majority(topology, down) {
+fn declare_dead(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>, plan: &mut Plan) {
+    let Some(evidence) = &down.liveness.evidence else { return };
+    if down.liveness.proof.is_none() && !has_majority(topology, down) {
         return;
     }
     if topology.replicas_of(down.id).next().is_none() {
@@ -153,7 +154,7 @@ fn declare_dead(topology: &Topology<'_>, down: &Down<'_, '_>, plan: &mut Plan) {
         plan.steps.push(Step::DeclareDead {
             on,
             node_id: down.id,
-            boot_id: down.fate.boot_id.clone(),
+            boot_id: down.liveness.boot_id.clone(),
             config_epoch: down.config_epoch,
             evidence: evidence.clone(),
         });
@@ -163,7 +164,10 @@ fn declare_dead(topology: &Topology<'_>, down: &Down<'_, '_>, plan: &mut Plan) {
 /// The replica with most of the primary's writes. One that never had a full copy is none. Of two
 /// that are level the one whose pod stays; but one that is ahead stands also when its pod is on
 /// its way out, since it can hand over what it has, and nobody can give it back.
-fn best_replica<'t, 'a>(topology: &'t Topology<'a>, down: &Down<'_, '_>) -> Option<&'t Member<'a>> {
+fn best_replica<'t, 'a>(
+    topology: &'t Topology<'a>,
+    down: &FailedPrimary<'_, '_>,
+) -> Option<&'t Member<'a>> {
     topology
         .replicas_of(down.id)
         .filter(|member| member.is_ready() && has_a_copy(member, down))
@@ -173,25 +177,25 @@ fn best_replica<'t, 'a>(topology: &'t Topology<'a>, down: &Down<'_, '_>) -> Opti
         })
 }
 
-fn has_a_copy(member: &Member<'_>, down: &Down<'_, '_>) -> bool {
+fn has_a_copy(member: &Member<'_>, down: &FailedPrimary<'_, '_>) -> bool {
     let state = &member.state;
     let holds_something = state.has_copy.unwrap_or(state.offset > 0 || state.keys > 0);
     match down.how {
         // Nothing was ever written, as the primary itself has told it.
-        How::Silent(_) => {
+        FailureKind::Silent(_) => {
             let heard = member.peers.get(&down.id).is_some_and(|peer| !peer.boot_id.is_empty());
             holds_something || down.offset == 0 && heard
         }
-        How::Lame(_) => holds_something,
+        FailureKind::Lame(_) => holds_something,
         // Where all start at once, the primary's files may hold more than the replica's.
-        How::Loading => {
-            holds_something && !is_from_files(member) && member.for_ms > down.fate.for_ms
+        FailureKind::Loading => {
+            holds_something && !is_from_files(member) && member.for_ms > down.liveness.for_ms
         }
     }
 }
 
 /// Enough voters answer to elect a successor.
-fn has_majority(topology: &Topology<'_>, down: &Down<'_, '_>) -> bool {
+fn has_majority(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>) -> bool {
     let alive = topology
         .members
         .values()
@@ -205,23 +209,23 @@ fn is_from_files(member: &Member<'_>) -> bool {
 }
 
 /// True while the primary may come back with writes that this replica never had.
-fn awaits_files(context: &Context<'_>, down: &Down<'_, '_>, replica: &Member<'_>) -> bool {
+fn awaits_files(context: &Context<'_>, down: &FailedPrimary<'_, '_>, replica: &Member<'_>) -> bool {
     context.cluster.storage.is_some()
-        && matches!(down.how, How::Silent(_))
+        && matches!(down.how, FailureKind::Silent(_))
         && is_from_files(replica)
         && replica.for_ms < FILES_MS
 }
 
 /// How long the replica could have been elected or ordered, as far as this operator remembers.
-fn eligible_ms(down: &Down<'_, '_>, replica: &Member<'_>) -> u64 {
+fn eligible_ms(down: &FailedPrimary<'_, '_>, replica: &Member<'_>) -> u64 {
     let waited_ms = if is_from_files(replica) { FILES_MS } else { 0 };
-    down.fate.for_ms.min(replica.for_ms.saturating_sub(waited_ms))
+    down.liveness.for_ms.min(replica.for_ms.saturating_sub(waited_ms))
 }
 
 /// Orders the replica to take over if it is time; true when it did.
 fn order(
     context: &Context<'_>,
-    down: &Down<'_, '_>,
+    down: &FailedPrimary<'_, '_>,
     replica: &Member<'_>,
     about: &str,
     plan: &mut Plan,
@@ -236,21 +240,21 @@ fn order(
         return false;
     }
     if has_majority(&context.topology, down) {
-        if !down.is_failed && down.fate.evidence.is_none() {
+        if !down.is_failed && down.liveness.evidence.is_none() {
             plan.wait(WaitingFor::SilentNode, about, "the primary does not answer".to_owned());
             return false;
         }
         // One without a copy is asked where nothing was ever written; the nodes let it take over
         // by TAKEOVER alone, since they cannot know that.
-        let is_stuck = eligible_ms(down, replica) >= AGREEMENT_MS && down.fate.proof.is_some();
+        let is_stuck = eligible_ms(down, replica) >= AGREEMENT_MS && down.liveness.proof.is_some();
         let mode = match replica.state.has_copy {
             Some(false) => FailoverMode::Takeover,
             _ if is_stuck => FailoverMode::Takeover,
             _ => FailoverMode::Force,
         };
-        let is_allowed = mode == FailoverMode::Force || down.fate.proof.is_some();
-        if down.fate.for_ms >= ELECTION_MS && is_allowed {
-            return failover(mode, down.fate.proof.clone());
+        let is_allowed = mode == FailoverMode::Force || down.liveness.proof.is_some();
+        if down.liveness.for_ms >= ELECTION_MS && is_allowed {
+            return failover(mode, down.liveness.proof.clone());
         }
         plan.wait(
             WaitingFor::Election,
@@ -259,7 +263,7 @@ fn order(
         );
         return false;
     }
-    match (&down.fate.proof, context.cluster.quorum_loss) {
+    match (&down.liveness.proof, context.cluster.quorum_loss) {
         (Some(_), QuorumLoss::Manual) => plan.wait(
             WaitingFor::ManualFailover,
             about,
@@ -285,10 +289,10 @@ fn order(
 
 /// Nobody holds a copy: wait for the primary, or hand out its slots empty where that is wished
 /// and every copy is proven gone.
-fn without_copy(context: &Context<'_>, down: &Down<'_, '_>, about: &str, plan: &mut Plan) {
+fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str, plan: &mut Plan) {
     let topology = &context.topology;
-    let proof = down.fate.proof.clone().or_else(|| match down.how {
-        How::Silent(heard) => lost_with_its_pod(context, heard),
+    let proof = down.liveness.proof.clone().or_else(|| match down.how {
+        FailureKind::Silent(heard) => lost_with_its_pod(context, heard),
         _ => None,
     });
     let Some(proof) = proof else {
@@ -320,7 +324,10 @@ fn without_copy(context: &Context<'_>, down: &Down<'_, '_>, about: &str, plan: &
 /// Who may still bring a copy, whatever the policy is. A container that has ended proves a death
 /// and no loss: the next one may find the data. A node that loads or leaves may hold some that it
 /// cannot serve just now, and so may a pod that does not answer.
-fn copy_may_come_back(context: &Context<'_>, down: &Down<'_, '_>) -> Option<(WaitingFor, String)> {
+fn copy_may_come_back(
+    context: &Context<'_>,
+    down: &FailedPrimary<'_, '_>,
+) -> Option<(WaitingFor, String)> {
     let topology = &context.topology;
     let is_near = |member: &&Member<'_>| {
         member.id != down.id
@@ -343,8 +350,8 @@ fn copy_may_come_back(context: &Context<'_>, down: &Down<'_, '_>) -> Option<(Wai
         return None;
     }
     let place = match down.how {
-        How::Silent(heard) => heard.place,
-        How::Lame(_) | How::Loading => None,
+        FailureKind::Silent(heard) => heard.place,
+        FailureKind::Lame(_) | FailureKind::Loading => None,
     };
     let place = place.filter(|(shard, ordinal)| {
         context.will_have_pod(*shard, *ordinal) && context.member_at(*shard, *ordinal).is_none()
@@ -363,12 +370,12 @@ fn copy_may_come_back(context: &Context<'_>, down: &Down<'_, '_>) -> Option<(Wai
 }
 
 /// Without volumes, that the pod went and its data with it.
-fn lost_with_its_pod(context: &Context<'_>, heard: &Heard) -> Option<Proof> {
+fn lost_with_its_pod(context: &Context<'_>, heard: &ReportedNode) -> Option<Proof> {
     if context.cluster.storage.is_some() { None } else { replaced(heard, &context.topology) }
 }
 
-fn is_proven_gone(context: &Context<'_>, heard: &Heard) -> bool {
-    fate_of(heard, &context.topology, context.observed).proof.is_some()
+fn is_proven_gone(context: &Context<'_>, heard: &ReportedNode) -> bool {
+    liveness_of(heard, &context.topology, context.observed).proof.is_some()
         || lost_with_its_pod(context, heard).is_some()
 }
 
@@ -378,14 +385,14 @@ fn is_proven_gone(context: &Context<'_>, heard: &Heard) -> bool {
 /// copy takes over first, since a node cannot forget whom it follows.
 fn reassign_empty(
     context: &Context<'_>,
-    down: &Down<'_, '_>,
+    down: &FailedPrimary<'_, '_>,
     proof: Proof,
     about: &str,
     plan: &mut Plan,
 ) {
     let topology = &context.topology;
-    let takeover = |heir: &Member<'_>| Step::Failover {
-        on: heir.address(),
+    let takeover = |successor: &Member<'_>| Step::Failover {
+        on: successor.address(),
         primary_id: down.id,
         mode: FailoverMode::Takeover,
         proof: Some(proof.clone()),
@@ -393,7 +400,7 @@ fn reassign_empty(
     let mut followers = topology.replicas_of(down.id).peekable();
     if followers.peek().is_some() {
         match followers.find(|member| member.is_ready()) {
-            Some(heir) => plan.steps.push(takeover(heir)),
+            Some(successor) => plan.steps.push(takeover(successor)),
             None => plan.wait(
                 WaitingFor::Loading,
                 about,
@@ -402,7 +409,7 @@ fn reassign_empty(
         }
         return;
     }
-    let How::Lame(lame) = down.how else {
+    let FailureKind::Lame(lame) = down.how else {
         let told = topology.members.values().filter(|member| member.peers.contains_key(&down.id));
         plan.steps.extend(told.map(|member| Step::GiveUp {
             on: member.address(),
@@ -413,15 +420,15 @@ fn reassign_empty(
     };
     // It lives, so whoever follows it learns its slots.
     let members = topology.shard_members(lame.pod.shard);
-    let heir = members.iter().find(|member| {
+    let successor = members.iter().find(|member| {
         member.id != down.id
             && member.is_ready()
             && member.slots.is_empty()
             && member.state.keys == 0
     });
-    match heir {
-        Some(heir) => {
-            plan.steps.push(Step::Replicate { on: heir.address(), primary_id: down.id });
+    match successor {
+        Some(successor) => {
+            plan.steps.push(Step::Replicate { on: successor.address(), primary_id: down.id });
         }
         // The volume remembers that there was data, so the next pod would be lame as well.
         None if context.cluster.storage.is_some() => free_slots(topology, lame, plan),

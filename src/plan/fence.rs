@@ -7,7 +7,7 @@
 //! Not known here: a primary's death. Whoever has most of its data takes its place, fenced or not,
 //! and hands over as soon as another can.
 
-use super::rollout::heir;
+use super::rollout::successor;
 use super::step::{FailoverMode, Step};
 use super::switchover::is_busy;
 use super::topology::Member;
@@ -29,12 +29,12 @@ pub(super) fn fence(context: &Context<'_>, plan: &mut Plan) {
         };
         let leads = |member: &&Member<'_>| !member.slots.is_empty() && member.is_serving_primary();
         if let Some(leader) = context.member_at(shard, ordinal).filter(leads) {
-            hand_over(context, leader, plan);
+            switch_over(context, leader, plan);
         }
     }
 }
 
-fn hand_over(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) {
+fn switch_over(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) {
     let mut replicas = context.topology.replicas_of(leader.id);
     if replicas.all(|replica| context.is_fenced(replica.pod)) {
         // Nobody else could: it goes on leading, and the condition Fenced says so.
@@ -46,9 +46,9 @@ fn hand_over(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) {
         plan.wait(WaitingFor::HandOver, name, message);
         return;
     }
-    match heir(context, leader) {
-        Some(heir) => plan.steps.push(Step::Failover {
-            on: heir.address(),
+    match successor(context, leader) {
+        Some(successor) => plan.steps.push(Step::Failover {
+            on: successor.address(),
             primary_id: leader.id,
             mode: FailoverMode::Graceful,
             proof: None,

@@ -8,7 +8,7 @@
 //! Not known here: roles and slots, but for the rule that owners of slots are never forgotten.
 
 use super::step::Step;
-use super::topology::{Heard, Member, Topology};
+use super::topology::{Member, ReportedNode, Topology};
 use super::waiting::WaitingFor;
 use super::{Context, Plan};
 use crate::facts::NodeView;
@@ -82,7 +82,7 @@ pub(super) fn forget_ghosts(context: &Context<'_>, plan: &mut Plan) {
 
 /// It owns nothing (asked before), nobody alive follows it, and its pod either belongs to another
 /// node now or is gone and not wished for.
-fn is_ghost(context: &Context<'_>, heard: &Heard) -> bool {
+fn is_ghost(context: &Context<'_>, heard: &ReportedNode) -> bool {
     let topology: &Topology<'_> = &context.topology;
     if topology.replicas_of(heard.id).next().is_some() {
         return false;

@@ -20,7 +20,7 @@
 use holdfast_wire::id::NodeId;
 
 use super::step::Proof;
-use super::topology::{Heard, Topology};
+use super::topology::{ReportedNode, Topology};
 use crate::facts::{EndedContainer, NodeView, Observed, PodFact};
 use crate::resources::GRACE_SECONDS;
 
@@ -35,7 +35,7 @@ const UNHEARD_MS: u64 = 10_000;
 
 /// What is known of a node that does not serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fate {
+pub(super) struct Liveness {
     /// What speaks for its death, in a sentence; `None` when nothing does.
     pub(super) evidence: Option<String>,
     /// Why it is certain.
@@ -47,24 +47,29 @@ pub(super) struct Fate {
 }
 
 /// What is known of one that members speak of but that did not answer.
-pub(super) fn fate_of(heard: &Heard, topology: &Topology<'_>, observed: &Observed) -> Fate {
+pub(super) fn liveness_of(
+    heard: &ReportedNode,
+    topology: &Topology<'_>,
+    observed: &Observed,
+) -> Liveness {
     let remembered =
-        observed.pods.iter().chain(&observed.departed).find(|pod| lived_in(pod, heard.id));
+        observed.pods.iter().chain(&observed.departed).find(|pod| ran_in(pod, heard.id));
     if let Some(pod) = remembered {
         return by_its_pod(pod, heard, topology, observed);
     }
     // The operator has never spoken with it: only the name that it announced leads to a pod.
-    let unknown = Fate { evidence: None, proof: None, boot_id: heard.boot_id.clone(), for_ms: 0 };
+    let unknown =
+        Liveness { evidence: None, proof: None, boot_id: heard.boot_id.clone(), for_ms: 0 };
     let Some(place) = heard.place else { return unknown };
     let here = observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == place);
     match here {
         None => {
             let evidence = Some("its pod is gone".to_owned());
-            Fate { evidence, ..unknown }
+            Liveness { evidence, ..unknown }
         }
         Some(pod) if topology.members.values().any(|member| member.pod.uid == pod.uid) => {
             let evidence = Some(format!("another node lives in {} now", pod.name));
-            Fate { evidence, for_ms: answering_for_ms(pod), ..unknown }
+            Liveness { evidence, for_ms: answering_for_ms(pod), ..unknown }
         }
         Some(pod) if pod.container.running_id.is_empty() && pod.container.ended.is_some() => {
             by_its_pod(pod, heard, topology, observed)
@@ -76,11 +81,11 @@ pub(super) fn fate_of(heard: &Heard, topology: &Topology<'_>, observed: &Observe
         {
             by_its_pod(pod, heard, topology, observed)
         }
-        Some(pod) => Fate { for_ms: silent_for_ms(pod), ..unknown },
+        Some(pod) => Liveness { for_ms: silent_for_ms(pod), ..unknown },
     }
 }
 
-fn lived_in(pod: &PodFact, id: NodeId) -> bool {
+fn ran_in(pod: &PodFact, id: NodeId) -> bool {
     pod.incarnation.as_ref().is_some_and(|incarnation| incarnation.node_id == id)
 }
 
@@ -98,11 +103,18 @@ fn answering_for_ms(pod: &PodFact) -> u64 {
     }
 }
 
-fn by_its_pod(pod: &PodFact, heard: &Heard, topology: &Topology<'_>, observed: &Observed) -> Fate {
+fn by_its_pod(
+    pod: &PodFact,
+    heard: &ReportedNode,
+    topology: &Topology<'_>,
+    observed: &Observed,
+) -> Liveness {
     let is_departed = observed.departed.iter().any(|departed| departed.uid == pod.uid);
-    let incarnation = pod.incarnation.as_ref().filter(|life| life.node_id == heard.id);
-    let container_id =
-        incarnation.map(|life| life.container_id.as_str()).filter(|id| !id.is_empty());
+    let incarnation =
+        pod.incarnation.as_ref().filter(|incarnation| incarnation.node_id == heard.id);
+    let container_id = incarnation
+        .map(|incarnation| incarnation.container_id.as_str())
+        .filter(|id| !id.is_empty());
     // Where no life is bound to a container, the last one that ended is meant only if none runs.
     let ended = pod.container.ended.as_ref().filter(|ended| match container_id {
         Some(id) => ended.id == id,
@@ -113,14 +125,14 @@ fn by_its_pod(pod: &PodFact, heard: &Heard, topology: &Topology<'_>, observed: &
         (None, true) => Some(format!("its pod {} is gone", pod.name)),
         (None, false) => None,
     };
-    let boot_id = incarnation.map_or(&heard.boot_id, |life| &life.boot_id).clone();
+    let boot_id = incarnation.map_or(&heard.boot_id, |incarnation| &incarnation.boot_id).clone();
     let is_back = runs_again(heard, &boot_id, silent_for_ms(pod), topology);
     let proof = machine_proof(pod, observed)
         .or_else(|| ended.filter(|_| !is_back).map(container_proof))
-        .filter(|_| !may_live_anew(pod, observed))
+        .filter(|_| !may_have_restarted(pod, observed))
         .or_else(|| outlived(pod, observed).filter(|_| is_departed));
     let evidence = evidence.or_else(|| proof.as_ref().map(|_| format!("{} is lost", pod.machine)));
-    Fate { evidence, proof, boot_id, for_ms: silent_for_ms(pod) }
+    Liveness { evidence, proof, boot_id, for_ms: silent_for_ms(pod) }
 }
 
 fn machine_proof(pod: &PodFact, observed: &Observed) -> Option<Proof> {
@@ -151,7 +163,7 @@ fn outlived(pod: &PodFact, observed: &Observed) -> Option<Proof> {
 
 /// One life has ended, but a next one of the same node may serve already, in this pod or in the
 /// one that came after it, and only the operator does not reach it.
-fn may_live_anew(pod: &PodFact, observed: &Observed) -> bool {
+fn may_have_restarted(pod: &PodFact, observed: &Observed) -> bool {
     observed.pods.iter().any(|now| {
         (now.shard, now.ordinal) == (pod.shard, pod.ordinal)
             && !matches!(now.view, NodeView::Answered { .. })
@@ -162,7 +174,12 @@ fn may_live_anew(pod: &PodFact, observed: &Observed) -> bool {
 
 /// Members are connected to a later process of the node. The kubelet can report a new pod's
 /// container and address seconds after its process has begun to serve.
-fn runs_again(heard: &Heard, boot_id: &str, silent_ms: u64, topology: &Topology<'_>) -> bool {
+fn runs_again(
+    heard: &ReportedNode,
+    boot_id: &str,
+    silent_ms: u64,
+    topology: &Topology<'_>,
+) -> bool {
     let is_other_process = !heard.boot_id.is_empty() && heard.boot_id != boot_id;
     // The link of a replica that is older than the silence may be a dead one.
     let mut replicas = topology.replicas_of(heard.id);
@@ -173,7 +190,7 @@ fn runs_again(heard: &Heard, boot_id: &str, silent_ms: u64, topology: &Topology<
 /// Without volumes, that another node has long been living where one that is heard of lived. Its
 /// data goes with its pod's directory, so there is nothing to wait for but its last clients; while
 /// a member still has a link to it, that is as long as any process outlives its pod.
-pub(super) fn replaced(heard: &Heard, topology: &Topology<'_>) -> Option<Proof> {
+pub(super) fn replaced(heard: &ReportedNode, topology: &Topology<'_>) -> Option<Proof> {
     let place = heard.place?;
     let successor =
         topology.members.values().find(|member| (member.pod.shard, member.pod.ordinal) == place)?;

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::replicas::pods_wished;
+use super::replicas::desired_pods;
 use super::step::Step;
 use super::{Context, Plan, deletion, volumes};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretKey, SecretPurpose};
@@ -71,8 +71,8 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     let mut shards: BTreeMap<u16, u16> = context.shards.iter().map(|s| (*s, new_pods)).collect();
     shards.extend(observed.stateful_sets.iter().map(|set| (set.shard, set.replicas)));
     let waits_for_tls = waits_for_certificate(context, plan);
-    let wished = foundations(context.cluster, context.cluster_id, &shards);
-    for object in wished.iter().filter(|object| !waits_for_tls || object.kind != Kind::ConfigMap) {
+    let desired = foundations(context.cluster, context.cluster_id, &shards);
+    for object in desired.iter().filter(|object| !waits_for_tls || object.kind != Kind::ConfigMap) {
         let fact = observed
             .objects
             .iter()
@@ -82,7 +82,7 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
         }
     }
     apply_users(context, plan);
-    prune(context, &wished, plan);
+    prune(context, &desired, plan);
     for shard in context.shards.iter().filter(|_| !waits_for_tls) {
         apply_stateful_set(context, *shard, plan);
     }
@@ -158,10 +158,10 @@ fn differs(object: &Object, fact: &ObjectFact) -> bool {
 }
 
 /// Budgets and outer addresses of shards that are gone, and what is no longer wished for.
-fn prune(context: &Context<'_>, wished: &[Object], plan: &mut Plan) {
+fn prune(context: &Context<'_>, desired: &[Object], plan: &mut Plan) {
     for fact in &context.observed.objects {
-        let is_wished =
-            wished.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
+        let is_desired =
+            desired.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget
             | Kind::NetworkPolicy
@@ -169,12 +169,12 @@ fn prune(context: &Context<'_>, wished: &[Object], plan: &mut Plan) {
             | Kind::PodMonitor => true,
             // A pod that leads may stay for a while although it shall go.
             Kind::Service => pod_of_external(&fact.name).is_some_and(|name| {
-                let is_wished = context.cluster.external.kind != ExternalKind::None;
-                !is_wished || context.observed.pods.iter().all(|pod| pod.name != name)
+                let is_desired = context.cluster.external.kind != ExternalKind::None;
+                !is_desired || context.observed.pods.iter().all(|pod| pod.name != name)
             }),
             _ => false,
         };
-        if may_go && !is_wished {
+        if may_go && !is_desired {
             plan.steps.push(Step::DeleteObject {
                 kind: fact.kind,
                 name: fact.name.clone(),
@@ -185,7 +185,7 @@ fn prune(context: &Context<'_>, wished: &[Object], plan: &mut Plan) {
 }
 
 fn apply_stateful_set(context: &Context<'_>, shard: u16, plan: &mut Plan) {
-    let pods = pods_wished(context, shard, plan);
+    let pods = desired_pods(context, shard, plan);
     let set = context.stateful_set(shard);
     let standing = volumes::as_it_stands(context.cluster, set);
     let cluster = standing.as_ref().unwrap_or(context.cluster);

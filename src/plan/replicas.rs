@@ -66,28 +66,28 @@ fn owns_slots(context: &Context<'_>, id: holdfast_wire::id::NodeId) -> bool {
 
 /// How many pods a shard's StatefulSet shall have now. Fewer than it has only once what stays is
 /// complete.
-pub(super) fn pods_wished(context: &Context<'_>, shard: u16, plan: &mut Plan) -> u16 {
-    let wished = context.pods_per_shard();
+pub(super) fn desired_pods(context: &Context<'_>, shard: u16, plan: &mut Plan) -> u16 {
+    let desired = context.pods_per_shard();
     // An owner of slots whose pod went too early comes back to its volume.
     let owners = context.topology.heard.values().filter(|heard| !heard.slots.is_empty());
     let places = owners.filter_map(|heard| heard.place).filter(|place| place.0 == shard);
     let missed = places.map(|(_, ordinal)| ordinal + 1).max().unwrap_or_default();
     let missed = missed.max(context.pods_with_kept_volumes(shard));
-    let existing = context.stateful_set(shard).map_or(wished, |set| set.replicas).max(missed);
-    if existing <= wished && shard < context.cluster.shards {
-        return wished;
+    let existing = context.stateful_set(shard).map_or(desired, |set| set.replicas).max(missed);
+    if existing <= desired && shard < context.cluster.shards {
+        return desired;
     }
     // A shard that goes keeps all its copies until it is drained, and gets no more; but for one
     // replica to hand over to, where an update has to make room first.
     let is_outdated = || context.pod(shard, 0).is_some_and(|pod| pod.revision != context.revision);
-    if existing == 1 && wished > 1 && is_outdated() && !slots::has_room(context) {
+    if existing == 1 && desired > 1 && is_outdated() && !slots::has_room(context) {
         return 2;
     }
-    if shard >= context.cluster.shards || missed > wished {
+    if shard >= context.cluster.shards || missed > desired {
         return existing;
     }
-    match what_keeps_from_shrinking(context, shard, wished, plan) {
-        None => wished,
+    match what_keeps_from_shrinking(context, shard, desired, plan) {
+        None => desired,
         Some((reason, message)) => {
             plan.wait(reason, &shard_name(&context.cluster.name, shard), message);
             existing
@@ -98,24 +98,24 @@ pub(super) fn pods_wished(context: &Context<'_>, shard: u16, plan: &mut Plan) ->
 fn what_keeps_from_shrinking(
     context: &Context<'_>,
     shard: u16,
-    wished: u16,
+    desired: u16,
     plan: &mut Plan,
 ) -> Option<(WaitingFor, String)> {
-    if let Some(pod) = context.fenced_from(shard, wished) {
+    if let Some(pod) = context.fenced_from(shard, desired) {
         let message = format!("{} is fenced, and goes when it no longer is", pod.name);
         return Some((WaitingFor::Fenced, message));
     }
     let Leader::Member(leader) = context.topology.leader(shard) else {
         return Some((WaitingFor::SilentNode, "replicas go when the primary answers".to_owned()));
     };
-    let stays = |member: &&&Member<'_>| member.pod.ordinal < wished;
+    let stays = |member: &&&Member<'_>| member.pod.ordinal < desired;
     let members = context.topology.shard_members(shard);
-    if leader.pod.ordinal >= wished {
-        let heir = members
+    if leader.pod.ordinal >= desired {
+        let successor = members
             .iter()
             .filter(stays)
             .find(|member| member.primary_id == Some(leader.id) && context.could_lead(member));
-        let Some(heir) = heir.filter(|_| leader.is_serving_primary()) else {
+        let Some(successor) = successor.filter(|_| leader.is_serving_primary()) else {
             let message =
                 "the primary is in a pod that goes, and no replica that stays can take over";
             return Some((WaitingFor::Sync, message.to_owned()));
@@ -128,17 +128,17 @@ fn what_keeps_from_shrinking(
             return Some((WaitingFor::HandOver, message));
         }
         plan.steps.push(Step::Failover {
-            on: heir.address(),
+            on: successor.address(),
             primary_id: leader.id,
             mode: FailoverMode::Graceful,
             proof: None,
         });
-        let message = format!("{} takes over from {}", heir.pod.name, leader.pod.name);
+        let message = format!("{} takes over from {}", successor.pod.name, leader.pod.name);
         return Some((WaitingFor::HandOver, message));
     }
     let complete = members.iter().filter(stays).filter(|member| {
         member.id == leader.id || member.primary_id == Some(leader.id) && member.is_synced()
     });
-    (complete.count() < usize::from(wished))
+    (complete.count() < usize::from(desired))
         .then(|| (WaitingFor::Sync, "replicas go when those that stay are in sync".to_owned()))
 }

@@ -215,9 +215,9 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.steps.push(delete(leader.pod, OUTDATED));
         return true;
     }
-    if let Some(heir) = heir(context, leader) {
+    if let Some(successor) = successor(context, leader) {
         plan.steps.push(Step::Failover {
-            on: heir.address(),
+            on: successor.address(),
             primary_id: leader.id,
             mode: FailoverMode::Graceful,
             proof: None,
@@ -251,7 +251,7 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
 }
 
 /// The replica to hand over to: of the wished revision and close to the primary.
-pub(super) fn heir<'t, 'a>(
+pub(super) fn successor<'t, 'a>(
     context: &'t Context<'a>,
     leader: &Member<'a>,
 ) -> Option<&'t Member<'a>> {

@@ -46,7 +46,7 @@ pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
 }
 
 fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Option<String> {
-    if !context.is_covered_by_wished_shards() {
+    if !context.is_covered_by_desired_shards() {
         return Some("it goes when every slot is served by a shard that stays".to_owned());
     }
     for ordinal in 0..set.replicas {
@@ -118,5 +118,5 @@ fn is_left_over(context: &Context<'_>, volume: &VolumeFact) -> bool {
         && pod_is_gone
         && !is_claimed
         && context.observed.carried.formed
-        && context.is_covered_by_wished_shards()
+        && context.is_covered_by_desired_shards()
 }

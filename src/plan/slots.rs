@@ -42,8 +42,8 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
         return;
     }
     let mut holders = holders(context);
-    let wished = usize::from(context.cluster.shards);
-    if holders.iter().filter(|holder| holder.stays).count() < wished {
+    let desired = usize::from(context.cluster.shards);
+    if holders.iter().filter(|holder| holder.stays).count() < desired {
         return explain_missing_leaders(context, plan);
     }
     let is_draining = holders.iter().any(|holder| !holder.stays && holder.count > 0);
@@ -177,10 +177,10 @@ fn is_even(holders: &[Holder<'_, '_>]) -> bool {
 /// Whether shards that stay give slots away: when somebody asked for it, or when one is further
 /// from its share than `spec.rebalance` tolerates.
 fn evens_out(context: &Context<'_>, holders: &[Holder<'_, '_>]) -> bool {
-    let wish = context.cluster;
+    let desired = context.cluster;
     let staying = holders.iter().filter(|holder| holder.stays);
     let counts = staying.map(|holder| (holder.count, holder.share));
-    wish.rebalance_asked || are_too_uneven(wish.rebalance, wish.tolerance_percent, counts)
+    desired.rebalance_asked || are_too_uneven(desired.rebalance, desired.tolerance_percent, counts)
 }
 
 /// Whether one of the shards that stay is further from its share than the wish tolerates. Each is

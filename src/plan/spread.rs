@@ -46,10 +46,10 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
     // Fewer than three cannot elect in any case.
     let is_crowded = |count: usize| leaders.len() >= 3 && count * 2 >= leaders.len();
     let crowded = led.iter().filter(|(_, count)| is_crowded(**count));
-    let hand_over = crowded.filter_map(|(machine, _)| relieve(context, &leaders, &led, machine));
-    if let Some((leader, heir)) = hand_over.into_iter().next() {
+    let switch_over = crowded.filter_map(|(machine, _)| relieve(context, &leaders, &led, machine));
+    if let Some((leader, successor)) = switch_over.into_iter().next() {
         plan.steps.push(Step::Failover {
-            on: heir.address(),
+            on: successor.address(),
             primary_id: leader.id,
             mode: FailoverMode::Graceful,
             proof: None,
@@ -76,11 +76,11 @@ fn relieve<'t, 'a>(
             if context.cluster.chosen_primaries.contains(&leader.pod.name) {
                 continue;
             }
-            let heirs = context.topology.replicas_of(leader.id);
-            for heir in heirs.filter(|heir| context.could_lead(heir)) {
-                let there = context.place_of(heir.pod);
+            let successors = context.topology.replicas_of(leader.id);
+            for successor in successors.filter(|successor| context.could_lead(successor)) {
+                let there = context.place_of(successor.pod);
                 if count(there) + 1 < count(crowded) {
-                    return Some((leader, heir));
+                    return Some((leader, successor));
                 }
                 if !reached.contains(&there) {
                     reached.push(there);

@@ -11,9 +11,9 @@ use super::{Context, Plan, open_slots};
 use crate::api::{ANNOTATION_CHOSEN, ANNOTATION_FAILOVER};
 use crate::resources::parse_pod_name;
 
-pub(super) fn wished_primary(context: &Context<'_>, plan: &mut Plan) {
-    let Some(wished) = &context.cluster.wished_primary else { return };
-    let place = parse_pod_name(&context.cluster.name, wished);
+pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
+    let Some(desired) = &context.cluster.wished_primary else { return };
+    let place = parse_pod_name(&context.cluster.name, desired);
     // Neither one of a shard that goes, nor of a replica that does.
     let stays = |(shard, ordinal): (u16, u16)| {
         shard < context.cluster.shards && ordinal < context.pods_per_shard()
@@ -21,33 +21,33 @@ pub(super) fn wished_primary(context: &Context<'_>, plan: &mut Plan) {
     if !place.is_some_and(stays) {
         let message =
             format!("the annotation {ANNOTATION_FAILOVER} names it; there is no such pod");
-        plan.wait(WaitingFor::NoSuchPod, wished, message);
+        plan.wait(WaitingFor::NoSuchPod, desired, message);
         return;
     }
     let topology = &context.topology;
-    let member = topology.members.values().find(|member| member.pod.name == *wished);
+    let member = topology.members.values().find(|member| member.pod.name == *desired);
     if member.is_some_and(|member| member.primary_id.is_none() && !member.slots.is_empty()) {
-        plan.steps.push(note_or_finish(context, wished));
+        plan.steps.push(note_or_finish(context, desired));
         return;
     }
     if is_busy(plan) {
         let message = "it takes over when nothing else changes".to_owned();
-        plan.wait(WaitingFor::HandOver, wished, message);
+        plan.wait(WaitingFor::HandOver, desired, message);
         return;
     }
-    let heir = member.filter(|member| context.could_lead(member));
-    let primary = heir.and_then(|heir| topology.members.get(&heir.primary_id?));
+    let successor = member.filter(|member| context.could_lead(member));
+    let primary = successor.and_then(|successor| topology.members.get(&successor.primary_id?));
     if let Some(why) = primary.and_then(|primary| open_slots::holds_switchover(context, primary)) {
-        plan.wait(WaitingFor::HandOver, wished, why);
+        plan.wait(WaitingFor::HandOver, desired, why);
         return;
     }
-    match (heir, primary.filter(|primary| primary.is_serving_primary())) {
+    match (successor, primary.filter(|primary| primary.is_serving_primary())) {
         (_, Some(primary)) if primary.slots.is_empty() => {
             let message = "it takes over once its shard has slots".to_owned();
-            plan.wait(WaitingFor::Rebalance, wished, message);
+            plan.wait(WaitingFor::Rebalance, desired, message);
         }
-        (Some(heir), Some(primary)) => plan.steps.push(Step::Failover {
-            on: heir.address(),
+        (Some(successor), Some(primary)) => plan.steps.push(Step::Failover {
+            on: successor.address(),
             primary_id: primary.id,
             mode: FailoverMode::Graceful,
             proof: None,
@@ -55,15 +55,15 @@ pub(super) fn wished_primary(context: &Context<'_>, plan: &mut Plan) {
         _ => {
             let obstacle = member.and_then(|member| context.what_keeps_from_leading(member));
             let (reason, why) = obstacle.unwrap_or((WaitingFor::Sync, "both nodes must serve"));
-            plan.wait(reason, wished, format!("it cannot take over yet: {why}"));
+            plan.wait(reason, desired, format!("it cannot take over yet: {why}"));
         }
     }
 }
 
 /// The choice is noted before the order is forgotten, so that a crash in between loses neither.
-fn note_or_finish(context: &Context<'_>, wished: &String) -> Step {
+fn note_or_finish(context: &Context<'_>, desired: &String) -> Step {
     let chosen = &context.cluster.chosen_primaries;
-    if chosen.contains(wished) {
+    if chosen.contains(desired) {
         return Step::Annotate { name: ANNOTATION_FAILOVER, value: None };
     }
     let leads = |pod: &&String| {
@@ -71,7 +71,7 @@ fn note_or_finish(context: &Context<'_>, wished: &String) -> Step {
         members.filter(|member| !member.slots.is_empty()).any(|member| member.pod.name == **pod)
     };
     let mut kept: Vec<&str> = chosen.iter().filter(leads).map(String::as_str).collect();
-    kept.push(wished);
+    kept.push(desired);
     Step::Annotate { name: ANNOTATION_CHOSEN, value: Some(kept.join(",")) }
 }
 

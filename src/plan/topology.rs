@@ -38,7 +38,7 @@ pub(crate) struct Member<'a> {
 }
 
 /// A node that did not answer but that members speak of.
-pub(crate) struct Heard {
+pub(crate) struct ReportedNode {
     pub(crate) id: NodeId,
     /// The pod that it lived in: shard and ordinal.
     pub(crate) place: Option<(u16, u16)>,
@@ -62,7 +62,7 @@ pub(crate) struct Heard {
 /// The picture.
 pub(crate) struct Topology<'a> {
     pub(crate) members: BTreeMap<NodeId, Member<'a>>,
-    pub(crate) heard: BTreeMap<NodeId, Heard>,
+    pub(crate) heard: BTreeMap<NodeId, ReportedNode>,
     /// Nodes of another cluster, and those that have the id of another pod's node.
     pub(crate) foreign: Vec<Member<'a>>,
     /// Slots that nobody claims.
@@ -81,7 +81,7 @@ impl<'a> Topology<'a> {
                 members.insert(member.id, member);
             }
         }
-        let mut heard = hearsay(cluster_name, &members);
+        let mut heard = peer_reports(cluster_name, &members);
         find_shards(observed, &members, &mut heard);
         let unowned = weigh_claims(&mut members, &mut heard);
         Self { members, heard, foreign, unowned }
@@ -229,11 +229,14 @@ fn member(pod: &PodFact) -> Option<Member<'_>> {
 }
 
 /// Gathers what members say of those that did not answer.
-fn hearsay(cluster_name: &str, members: &BTreeMap<NodeId, Member<'_>>) -> BTreeMap<NodeId, Heard> {
-    let mut heard: BTreeMap<NodeId, Heard> = BTreeMap::new();
+fn peer_reports(
+    cluster_name: &str,
+    members: &BTreeMap<NodeId, Member<'_>>,
+) -> BTreeMap<NodeId, ReportedNode> {
+    let mut heard: BTreeMap<NodeId, ReportedNode> = BTreeMap::new();
     let words = members.values().flat_map(|member| &member.peers);
     for (id, peer) in words.filter(|(id, _)| !members.contains_key(id)) {
-        let about = heard.entry(*id).or_insert_with(|| Heard {
+        let about = heard.entry(*id).or_insert_with(|| ReportedNode {
             id: *id,
             place: None,
             addresses: BTreeSet::new(),
@@ -272,7 +275,7 @@ fn hearsay(cluster_name: &str, members: &BTreeMap<NodeId, Member<'_>>) -> BTreeM
 fn find_shards(
     observed: &Observed,
     members: &BTreeMap<NodeId, Member<'_>>,
-    heard: &mut BTreeMap<NodeId, Heard>,
+    heard: &mut BTreeMap<NodeId, ReportedNode>,
 ) {
     let mut shards: BTreeMap<NodeId, u16> =
         members.values().map(|member| (member.id, member.pod.shard)).collect();
@@ -300,7 +303,7 @@ fn find_shards(
 /// Leaves each slot with its strongest claim and returns those without any.
 fn weigh_claims(
     members: &mut BTreeMap<NodeId, Member<'_>>,
-    heard: &mut BTreeMap<NodeId, Heard>,
+    heard: &mut BTreeMap<NodeId, ReportedNode>,
 ) -> SlotSet {
     let own = members
         .values_mut()
@@ -308,7 +311,7 @@ fn weigh_claims(
     let believed =
         heard.values_mut().map(|about| (about.config_epoch, false, about.id, &mut about.slots));
     let mut claims: Vec<_> = own.chain(believed).collect();
-    claims.sort_by_key(|(epoch, is_own_word, id, _)| (*epoch, *is_own_word, *id));
+    claims.sort_by_key(|(epoch, is_self_reported, id, _)| (*epoch, *is_self_reported, *id));
     let mut taken = SlotSet::new();
     for (_, _, _, slots) in claims.into_iter().rev() {
         *slots = slots.difference(&taken);
@@ -318,10 +321,10 @@ fn weigh_claims(
 }
 
 /// Shards that must exist: those that are wished for, and those that still own slots.
-pub(crate) fn shards_to_keep(wished: u16, topology: &Topology<'_>) -> BTreeSet<u16> {
+pub(crate) fn shards_to_keep(desired: u16, topology: &Topology<'_>) -> BTreeSet<u16> {
     let members = topology.members.values().filter(|member| !member.slots.is_empty());
     let heard = topology.heard.values().filter(|about| !about.slots.is_empty());
-    (0..wished)
+    (0..desired)
         .chain(members.map(|member| member.pod.shard))
         .chain(heard.filter_map(|about| about.shard))
         .collect()

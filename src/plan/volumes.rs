@@ -45,8 +45,8 @@ pub(super) fn as_it_stands(
     set: Option<&StatefulSetFact>,
 ) -> Option<ValidatedCluster> {
     let size = &set?.volume_size;
-    let wished = quantity::bytes(&text_of(&cluster.storage.as_ref()?.size));
-    if quantity::bytes(size)? == wished? {
+    let desired = quantity::bytes(&text_of(&cluster.storage.as_ref()?.size));
+    if quantity::bytes(size)? == desired? {
         return None;
     }
     let mut standing = cluster.clone();

@@ -19,7 +19,7 @@ use crate::runtime::link::exchange;
 
 /// What a person says of the way in.
 #[derive(Args)]
-pub(super) struct Wish {
+pub(super) struct ConnectOptions {
     /// The user to log in as; default: `default`.
     #[arg(long, requires = "address")]
     user: Option<String>,
@@ -38,7 +38,7 @@ pub(super) struct Wish {
 }
 
 /// The way in.
-pub(super) struct Door {
+pub(super) struct Connector {
     /// The words of AUTH; none for no AUTH.
     login: Vec<String>,
     /// With the name that nodes have which tell none.
@@ -49,45 +49,51 @@ trait Transport: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
 
 /// A connection behind the door.
-pub(super) struct Visit(Box<dyn Transport>);
+pub(super) struct Connection(Box<dyn Transport>);
 
-impl Door {
+impl Connector {
     /// Without TLS.
     pub(super) fn plain(user: &str, password: &str) -> Self {
         Self { login: vec![user.to_owned(), password.to_owned()], tls: None }
     }
 
     /// For the cluster of the node at `address`. The error names the option that is wrong.
-    pub(super) fn of(wish: &Wish, address: &str, password: Option<String>) -> Result<Self, String> {
-        if wish.user.is_some() && password.is_none() {
+    pub(super) fn of(
+        options: &ConnectOptions,
+        address: &str,
+        password: Option<String>,
+    ) -> Result<Self, String> {
+        if options.user.is_some() && password.is_none() {
             return Err("--user needs a password in REDISCLI_AUTH".to_owned());
         }
-        let tls = wish.tls.then(|| connector(wish)).transpose()?;
+        let tls = options.tls.then(|| tls_connector(options)).transpose()?;
         let tls = tls.map(|connector| (connector, host_of(address).to_owned()));
-        Ok(Self { login: wish.user.iter().cloned().chain(password).collect(), tls })
+        Ok(Self { login: options.user.iter().cloned().chain(password).collect(), tls })
     }
 
     /// Connects to `HOST:PORT` and logs in.
-    pub(super) async fn open(&self, address: &str) -> Result<Visit, String> {
+    pub(super) async fn open(&self, address: &str) -> Result<Connection, String> {
         let stream = TcpStream::connect(address).await.map_err(|e| e.to_string())?;
-        let mut visit = match &self.tls {
-            None => Visit(Box::new(stream)),
+        let mut connection = match &self.tls {
+            None => Connection(Box::new(stream)),
             Some((connector, first)) => {
                 let host = host_of(address);
                 let is_address = |host: &str| host.parse::<IpAddr>().is_ok();
                 let name = if is_address(host) && !is_address(first) { first } else { host };
                 let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string())?;
-                Visit(Box::new(connector.connect(name, stream).await.map_err(|e| e.to_string())?))
+                Connection(Box::new(
+                    connector.connect(name, stream).await.map_err(|e| e.to_string())?,
+                ))
             }
         };
         if !self.login.is_empty() {
-            visit.ask(redis::cmd("AUTH").arg(&self.login)).await?;
+            connection.ask(redis::cmd("AUTH").arg(&self.login)).await?;
         }
-        Ok(visit)
+        Ok(connection)
     }
 }
 
-impl Visit {
+impl Connection {
     /// The reply to one command; an error of the node is an error.
     pub(super) async fn ask(&mut self, cmd: &Cmd) -> Result<Value, String> {
         let reply = exchange(&mut self.0, &cmd.get_packed_command()).await;
@@ -99,14 +105,14 @@ fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-fn connector(wish: &Wish) -> Result<TlsConnector, String> {
+fn tls_connector(options: &ConnectOptions) -> Result<TlsConnector, String> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match &wish.cacert {
+    roots.add_parsable_certificates(match &options.cacert {
         Some(path) => certificates("--cacert", path)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
     let builder = ClientConfig::builder().with_root_certificates(roots);
-    let config = match (&wish.cert, &wish.key) {
+    let config = match (&options.cert, &options.key) {
         (Some(cert), Some(key)) => {
             let key = PrivateKeyDer::from_pem_file(key).map_err(|e| format!("--key: {e}"))?;
             let config = builder.with_client_auth_cert(certificates("--cert", cert)?, key);

@@ -14,12 +14,12 @@ use crate::api::{RebalancePolicy, RedisCluster, RedisClusterSpec, quantity, viol
 use crate::plan::memory::exceeds;
 use crate::plan::{are_too_uneven, even_shares};
 use crate::resources::revision;
-use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, sift};
+use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, validate_partially};
 
 /// What a source gives in a second while clients write, in bytes; see docs/measurements.md.
 const BYTES_A_SECOND: u64 = 20 << 20;
 /// The same where it may use two processors at most (ADR 29).
-const GENTLE_BYTES_A_SECOND: u64 = 5 << 20;
+const THROTTLED_BYTES_A_SECOND: u64 = 5 << 20;
 
 /// What it takes to replace an empty pod; see docs/measurements.md.
 const SECONDS_A_POD: u64 = 3;
@@ -104,26 +104,29 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
 fn bytes_a_second(spec: &RedisClusterSpec) -> u64 {
     let processors = spec.resources.limits.get("cpu").map(quantity::text_of);
     let thousandths = processors.and_then(|limit| quantity::thousandths(&limit));
-    let is_gentle = thousandths.is_some_and(|thousandths| thousandths <= 2000);
+    let is_throttled = thousandths.is_some_and(|thousandths| thousandths <= 2000);
     let limit = spec.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
     let limit = limit.and_then(|limit| quantity::size(&limit)).unwrap_or(u64::MAX);
-    limit.clamp(1, if is_gentle { GENTLE_BYTES_A_SECOND } else { BYTES_A_SECOND })
+    limit.clamp(1, if is_throttled { THROTTLED_BYTES_A_SECOND } else { BYTES_A_SECOND })
 }
 
 /// The operator's own image is not known here, and need not be: the status has pinned one.
-fn sifted(object: &RedisCluster) -> (ValidatedCluster, Vec<InvalidSpec>) {
+fn partially_validated(object: &RedisCluster) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let (node_repository, node_tag) = (String::new(), String::new());
-    sift(object, &Defaults { node_repository, node_tag, operator_namespace: None, has_dns: true })
+    validate_partially(
+        object,
+        &Defaults { node_repository, node_tag, operator_namespace: None, has_dns: true },
+    )
 }
 
 fn revision_of(object: &RedisCluster) -> String {
-    let (wish, _) = sifted(object);
+    let (wish, _) = partially_validated(object);
     revision(&wish, wish.new_cluster_id)
 }
 
 /// What the API server or the operator will say no to.
 fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
-    let (wish, faults) = sifted(next);
+    let (wish, faults) = partially_validated(next);
     let broken =
         violated_rules(next, Some(cluster)).map(|rule| format!("{}: {}", rule.path, rule.message));
     let mut all: BTreeSet<String> = faults.iter().map(ToString::to_string).chain(broken).collect();
@@ -140,7 +143,7 @@ fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
 /// What the operator will make of the memory settings. The status has each shard's size to within
 /// a quarter, so data that comes close is mentioned too.
 fn memory_notes(cluster: &RedisCluster, next: &ValidatedCluster) -> Vec<String> {
-    let (now, _) = sifted(cluster);
+    let (now, _) = partially_validated(cluster);
     let Some(max) = next.room_bytes() else {
         let unbounded = "the nodes will have no maxmemory unless a LimitRange sets a memory limit";
         return Vec::from_iter(now.room_bytes().map(|_| unbounded.to_owned()));

@@ -20,7 +20,7 @@ use super::{Output, PluginError, Session, api_error};
 
 /// Which lines.
 #[derive(Args, Clone)]
-pub(super) struct Wish {
+pub(super) struct LogOptions {
     /// Goes on with what is said from now on, until it is interrupted.
     #[arg(short, long)]
     follow: bool,
@@ -52,7 +52,7 @@ impl Line {
     }
 
     /// `12:00:01.123 cache-0-0 INFO Ready to accept connections.`; what is no JSON stays as it is.
-    fn in_words(&self, colours: bool) -> String {
+    fn render(&self, colours: bool) -> String {
         let Some(json) = self.json() else { return format!("{} {}", self.pod, self.text) };
         let text = |name: &str| json.get(name).and_then(Value::as_str).unwrap_or_default();
         let time = text("timestamp").split('T').next_back().unwrap_or_default();
@@ -77,29 +77,33 @@ impl Line {
 }
 
 /// Prints them.
-pub(super) async fn show(session: &Session, name: &str, wish: &Wish) -> Result<(), PluginError> {
+pub(super) async fn show(
+    session: &Session,
+    name: &str,
+    options: &LogOptions,
+) -> Result<(), PluginError> {
     session.cluster(name).await?;
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
     let mut names: Vec<String> =
         session.pods(name).await?.iter().map(ResourceExt::name_any).collect();
-    names.retain(|pod| wish.pod.as_ref().is_none_or(|wished| wished == pod));
+    names.retain(|pod| options.pod.as_ref().is_none_or(|wished| wished == pod));
     if names.is_empty() {
-        let which = wish.pod.as_deref().unwrap_or("of any name");
+        let which = options.pod.as_deref().unwrap_or("of any name");
         return Err(PluginError::Order(format!("{name} has no pod {which}")));
     }
     let (sender, mut lines) = mpsc::channel(1024);
     let mut readers = JoinSet::new();
     for pod in names {
-        readers.spawn(read(pods.clone(), pod, wish.clone(), sender.clone()));
+        readers.spawn(read(pods.clone(), pod, options.clone(), sender.clone()));
     }
     drop(sender);
     let print = |line: &Line| match session.output {
-        Output::Table => writeln!(io::stdout(), "{}", line.in_words(session.colours)),
+        Output::Table => writeln!(io::stdout(), "{}", line.render(session.colours)),
         Output::Json => writeln!(io::stdout(), "{}", line.text),
     };
     let mut kept = Vec::new();
     while let Some(line) = lines.recv().await {
-        if !wish.follow {
+        if !options.follow {
             kept.push(line);
         } else if print(&line).is_err() {
             return Ok(());
@@ -119,14 +123,14 @@ pub(super) async fn show(session: &Session, name: &str, wish: &Wish) -> Result<(
 async fn read(
     pods: Api<Pod>,
     pod: String,
-    wish: Wish,
+    options: LogOptions,
     sender: mpsc::Sender<Line>,
 ) -> Result<(), PluginError> {
     let which = LogParams {
         container: Some("node".to_owned()),
-        follow: wish.follow,
-        previous: wish.previous,
-        tail_lines: Some(wish.tail),
+        follow: options.follow,
+        previous: options.previous,
+        tail_lines: Some(options.tail),
         ..LogParams::default()
     };
     let stream = pods.log_stream(&pod, &which).await;
@@ -152,7 +156,7 @@ mod tests {
         let line = |text: &str| Line { pod: "cache-0-0".into(), text: text.into() };
         let event = r#"{"timestamp":"2026-12-19T12:00:01.123456Z","level":"INFO",
             "fields":{"message":"Ready.","port":6379},"target":"x"}"#;
-        assert_eq!(line(event).in_words(false), "12:00:01.123 cache-0-0 INFO  Ready. port=6379");
-        assert_eq!(line("plain words").in_words(false), "cache-0-0 plain words");
+        assert_eq!(line(event).render(false), "12:00:01.123 cache-0-0 INFO  Ready. port=6379");
+        assert_eq!(line("plain words").render(false), "cache-0-0 plain words");
     }
 }

@@ -21,10 +21,10 @@ use crate::runtime::terminal::Printer;
 use crate::validate::{chosen_primaries, fenced_pods};
 
 /// Time between two looks at the object.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// An operator that says nothing of an order for so long is probably not there.
-const FIRST_WORD: Duration = Duration::from_secs(30);
+const FIRST_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// So often an edit is made anew when somebody else was faster; the operator writes as well.
 const EDITS: usize = 8;
@@ -37,7 +37,7 @@ pub(super) async fn failover(
     session: &Session,
     name: &str,
     pod: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), PluginError> {
     let cluster = session.cluster(name).await?;
     let status = cluster.status.clone().unwrap_or_default();
@@ -56,7 +56,7 @@ pub(super) async fn failover(
     }
     annotate(session, name, ANNOTATION_FAILOVER, pod).await?;
     let wanted = format!("{pod} leads its shard");
-    follow(session, name, patience, &wanted, |cluster, status| has_taken_over(cluster, status, pod))
+    follow(session, name, timeout, &wanted, |cluster, status| has_taken_over(cluster, status, pod))
         .await
 }
 
@@ -76,11 +76,11 @@ fn leads(status: &RedisClusterStatus, pod: &str) -> bool {
 pub(super) async fn restart(
     session: &Session,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), PluginError> {
     let before = session.cluster(name).await?.status.unwrap_or_default().target_revision;
     annotate(session, name, ANNOTATION_RESTART, &Timestamp::now().to_string()).await?;
-    follow(session, name, patience, "every pod is new", |_, status| {
+    follow(session, name, timeout, "every pod is new", |_, status| {
         status.target_revision != before && is_uniform(status)
     })
     .await
@@ -90,10 +90,10 @@ pub(super) async fn restart(
 pub(super) async fn rebalance(
     session: &Session,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), PluginError> {
     annotate(session, name, ANNOTATION_REBALANCE, &Timestamp::now().to_string()).await?;
-    follow(session, name, patience, "every shard has its share of the slots", |cluster, _| {
+    follow(session, name, timeout, "every shard has its share of the slots", |cluster, _| {
         !cluster.annotations().contains_key(ANNOTATION_REBALANCE)
     })
     .await
@@ -103,7 +103,7 @@ pub(super) async fn rebalance(
 pub(super) async fn approve(
     session: &Session,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), PluginError> {
     let cluster = session.cluster(name).await?;
     let status = cluster.status.clone().unwrap_or_default();
@@ -118,7 +118,7 @@ pub(super) async fn approve(
         return Ok(());
     }
     annotate(session, name, ANNOTATION_APPROVED, &status.target_revision).await?;
-    follow(session, name, patience, "every pod is of the wished revision", |_, status| {
+    follow(session, name, timeout, "every pod is of the wished revision", |_, status| {
         is_uniform(status)
     })
     .await
@@ -225,11 +225,11 @@ async fn edit(session: &Session, name: &str, patch: Value) -> Result<(), PluginE
 async fn follow(
     session: &Session,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
     wanted: &str,
     is_done: impl Fn(&RedisCluster, &RedisClusterStatus) -> bool,
 ) -> Result<(), PluginError> {
-    if patience.is_zero() {
+    if timeout.is_zero() {
         session.say(format!("Ordered; kubectl holdfast status {name} tells how far it is."));
         return Ok(());
     }
@@ -252,9 +252,9 @@ async fn follow(
             Some(format!("{name} is paused; the order is carried out after resume"))
         } else if has_begun && moved_at.elapsed() >= BLOCKED_FOR {
             Some(format!("it does not go on by itself: {}", in_one_line(&status)))
-        } else if !has_begun && began.elapsed() >= FIRST_WORD {
+        } else if !has_begun && began.elapsed() >= FIRST_STATUS_TIMEOUT {
             Some("no operator has answered; is one running?".to_owned())
-        } else if began.elapsed() >= patience {
+        } else if began.elapsed() >= timeout {
             Some("it is not done yet, and goes on without this program".to_owned())
         } else {
             None
@@ -264,7 +264,7 @@ async fn follow(
             return Err(PluginError::Order(why));
         }
         printer.show(&in_one_line(&status));
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

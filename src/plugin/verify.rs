@@ -18,7 +18,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
-use super::connection::{self, Door, Visit};
+use super::connection::{self, Connection, Connector};
 use super::table::{Tone, cell, plain, table};
 use super::{PluginError, Session};
 use crate::api::{RedisCluster, SecretPurpose};
@@ -26,12 +26,12 @@ use crate::resources::CONTROL_PORT;
 use crate::runtime::link::CONTROL_USER;
 
 /// Longest wait for a node, the way to it included.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What one node says about another, or about itself.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Told {
+struct NodeEntry {
     /// Whom it follows; empty for a primary.
     primary_id: String,
     /// As it stands in CLUSTER NODES: `0-5460 5500`.
@@ -48,7 +48,7 @@ pub(super) struct View {
     /// `cluster_state:ok`.
     ok: bool,
     /// Everybody that it knows, by id.
-    nodes: BTreeMap<String, Told>,
+    nodes: BTreeMap<String, NodeEntry>,
     /// Why it could not be asked; empty when it could.
     error: String,
 }
@@ -59,8 +59,8 @@ impl View {
     }
 
     fn slots(&self) -> u32 {
-        let owned = self.nodes.values().filter(|told| !told.failed);
-        owned.flat_map(|told| told.slots.split(' ')).map(width).sum()
+        let owned = self.nodes.values().filter(|entry| !entry.failed);
+        owned.flat_map(|entry| entry.slots.split(' ')).map(width).sum()
     }
 }
 
@@ -75,7 +75,7 @@ fn width(range: &str) -> u32 {
 
 /// Reads CLUSTER NODES: a line a node, its fields apart by blanks, slots from the ninth on. Also
 /// gives where each node is, as `host:port`.
-fn parse(text: &str) -> (BTreeMap<String, Told>, BTreeSet<String>) {
+fn parse(text: &str) -> (BTreeMap<String, NodeEntry>, BTreeSet<String>) {
     let (mut nodes, mut places) = (BTreeMap::new(), BTreeSet::new());
     for line in text.lines() {
         let fields: Vec<&str> = line.split(' ').collect();
@@ -90,18 +90,18 @@ fn parse(text: &str) -> (BTreeMap<String, Told>, BTreeSet<String>) {
         // Slots that are being moved stand in brackets, and only their two ends know of it.
         let slots: Vec<&str> =
             slots.iter().filter(|range| !range.starts_with('[')).copied().collect();
-        let told = Told {
+        let entry = NodeEntry {
             primary_id: primary.trim_matches('-').to_owned(),
             slots: slots.join(" "),
             failed: flags.contains("fail"),
         };
-        nodes.insert((*id).to_owned(), told);
+        nodes.insert((*id).to_owned(), entry);
         places.extend(address.split('@').next().map(str::to_owned));
     }
     (nodes, places)
 }
 
-async fn ask(connection: &mut Visit, words: &[&str]) -> Result<String, String> {
+async fn ask(connection: &mut Connection, words: &[&str]) -> Result<String, String> {
     let mut cmd = redis::cmd(words.first().copied().unwrap_or_default());
     cmd.arg(words.get(1..).unwrap_or_default());
     match connection.ask(&cmd).await? {
@@ -112,30 +112,34 @@ async fn ask(connection: &mut Visit, words: &[&str]) -> Result<String, String> {
 }
 
 /// One node's view, and where it says that others are.
-async fn look(name: &str, address: &str, door: &Door) -> Result<(View, BTreeSet<String>), String> {
+async fn query_view(
+    name: &str,
+    address: &str,
+    connector: &Connector,
+) -> Result<(View, BTreeSet<String>), String> {
     let asked = async {
-        let mut connection = door.open(address).await?;
+        let mut connection = connector.open(address).await?;
         let nodes = ask(&mut connection, &["CLUSTER", "NODES"]).await?;
         let info = ask(&mut connection, &["CLUSTER", "INFO"]).await?;
         let (nodes, places) = parse(&nodes);
         let ok = info.contains("cluster_state:ok");
         Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, places))
     };
-    timeout(PATIENCE, asked).await.unwrap_or_else(|_| Err("no answer in time".to_owned()))
+    timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err("no answer in time".to_owned()))
 }
 
 /// Views of all nodes of which the one at this address tells.
 pub(super) async fn of_address(
     address: &str,
-    wish: &connection::Wish,
+    options: &connection::ConnectOptions,
 ) -> Result<Vec<View>, PluginError> {
     let password = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty());
-    let door = Door::of(wish, address, password).map_err(PluginError::Views)?;
-    let first = look(address, address, &door).await;
+    let connector = Connector::of(options, address, password).map_err(PluginError::Views)?;
+    let first = query_view(address, address, &connector).await;
     let (_, places) = first.map_err(|e| PluginError::Views(format!("{address}: {e}")))?;
     let mut views = Vec::new();
     for place in places {
-        let seen = look(&place, &place, &door).await;
+        let seen = query_view(&place, &place, &connector).await;
         views.push(seen.map_or_else(|why| View::missing(&place, why), |(view, _)| view));
     }
     Ok(views)
@@ -149,15 +153,15 @@ pub(super) async fn of_cluster(
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let secret = SecretPurpose::Internal;
     let password = session.password(&secret.secret_name(&name), secret.key()).await?;
-    let door = Door::plain(CONTROL_USER, &password);
+    let connector = Connector::plain(CONTROL_USER, &password);
 
     let mut views = Vec::new();
     for pod in session.pods(&name).await? {
         let pod_name = pod.name_any();
-        let seen = match way_to(&pod, &namespace, session.context.as_deref()).await {
-            Ok((address, way)) => {
-                let seen = look(&pod_name, &address, &door).await;
-                drop(way);
+        let seen = match route_to(&pod, &namespace, session.context.as_deref()).await {
+            Ok((address, forward)) => {
+                let seen = query_view(&pod_name, &address, &connector).await;
+                drop(forward);
                 seen
             }
             Err(why) => Err(why),
@@ -170,11 +174,11 @@ pub(super) async fn of_cluster(
 
 /// An address for a pod's control port, and what keeps the way open. A pod's own address is taken
 /// only on loopback: elsewhere somebody else may live at it, who must not hear the password.
-async fn way_to(
+async fn route_to(
     pod: &Pod,
     namespace: &str,
     context: Option<&str>,
-) -> Result<(String, Option<Way>), String> {
+) -> Result<(String, Option<PortForward>), String> {
     let ip = pod.status.as_ref().and_then(|status| status.pod_ip.clone()).unwrap_or_default();
     if ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         return Ok((format!("{ip}:{CONTROL_PORT}"), None));
@@ -193,17 +197,17 @@ async fn way_to(
         .map_err(|e| format!("failed to start kubectl port-forward: {e}"))?;
     let stdout = forward.stdout.take().ok_or("kubectl port-forward has no output")?;
     let mut lines = BufReader::new(stdout).lines();
-    let first = timeout(PATIENCE, lines.next_line()).await;
+    let first = timeout(TIMEOUT, lines.next_line()).await;
     let said = first.ok().and_then(Result::ok).flatten().unwrap_or_default();
     // `Forwarding from 127.0.0.1:40123 -> 16380`
     let address = said.strip_prefix("Forwarding from ").and_then(|rest| rest.split(' ').next());
     let address = address.ok_or("kubectl port-forward did not open a way to it")?.to_owned();
-    Ok((address, Some(Way { _kubectl: forward, _said: lines })))
+    Ok((address, Some(PortForward { _kubectl: forward, _said: lines })))
 }
 
 /// A way through kubectl, open while this lives: it speaks of each connection, and would end if
 /// nobody listened.
-struct Way {
+struct PortForward {
     _kubectl: Child,
     _said: Lines<BufReader<ChildStdout>>,
 }
@@ -219,17 +223,17 @@ fn difference(view: &View, common: &View) -> Option<String> {
     if !view.error.is_empty() {
         return Some(view.error.clone());
     }
-    for (id, told) in &common.nodes {
+    for (id, entry) in &common.nodes {
         let short = id.get(..8).unwrap_or(id);
         match view.nodes.get(id) {
             None => return Some(format!("does not know {short}")),
-            Some(own) if own.primary_id != told.primary_id => {
+            Some(own) if own.primary_id != entry.primary_id => {
                 return Some(format!("sees {short} in another role"));
             }
-            Some(own) if own.slots != told.slots => {
+            Some(own) if own.slots != entry.slots => {
                 return Some(format!("gives {short} the slots {:?}", own.slots));
             }
-            Some(own) if own.failed != told.failed => {
+            Some(own) if own.failed != entry.failed => {
                 return Some(format!("differs on whether {short} has failed"));
             }
             Some(_) => {}
@@ -240,7 +244,7 @@ fn difference(view: &View, common: &View) -> Option<String> {
 }
 
 /// Prints the views and their differences; an error when the cluster is not whole.
-pub(super) fn tell(views: &[View], as_json: bool) -> Result<(), PluginError> {
+pub(super) fn print_comparison(views: &[View], as_json: bool) -> Result<(), PluginError> {
     let Some(common) = common(views) else {
         return Err(PluginError::Views("no node could be asked".to_owned()));
     };
@@ -311,6 +315,6 @@ dd :0@0 master,noaddr - 0 0 0 disconnected
         assert_eq!(difference(&all[0], common), None);
         assert_eq!(difference(&all[1], common).unwrap(), "sees cc in another role");
         assert_eq!(difference(&all[3], common).unwrap(), "no answer");
-        assert!(tell(&all, false).is_err());
+        assert!(print_comparison(&all, false).is_err());
     }
 }

@@ -10,7 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::Outcome;
 use super::agreement::first_difference;
 use super::capacity::disk_fault;
-use super::incidents::History;
+use super::incidents::IncidentLog;
 use crate::api::conditions::ConditionType;
 use crate::facts::{CertificateFact, Observed};
 use crate::plan::memory::Settings;
@@ -34,7 +34,7 @@ pub(super) struct Facts<'f, 'a> {
     pub(super) plan: &'f Plan,
     pub(super) topology: &'f Topology<'a>,
     pub(super) memory: &'f Settings,
-    pub(super) history: &'f History,
+    pub(super) history: &'f IncidentLog,
     pub(super) formed: bool,
     /// What keeps the cluster from being ready; `None` when nothing does.
     pub(super) difference: Option<String>,
@@ -43,7 +43,7 @@ pub(super) struct Facts<'f, 'a> {
 impl<'f, 'a> Facts<'f, 'a> {
     pub(super) fn new(
         memory: &'f Settings,
-        history: &'f History,
+        history: &'f IncidentLog,
         observed: &'f Observed,
         plan: &'f Plan,
         outcome: &Outcome,

@@ -26,7 +26,7 @@ use crate::plan::{Step, slots_text};
 const RECENT_MAX: usize = 8;
 
 /// What the status remembers, brought up to date.
-pub(super) struct History {
+pub(super) struct IncidentLog {
     last_served: Vec<LastServed>,
     data_losses: Incidents,
     oom_kills: Incidents,
@@ -35,7 +35,7 @@ pub(super) struct History {
     events: Vec<EventNote>,
 }
 
-impl History {
+impl IncidentLog {
     pub(super) fn new(
         object: &RedisCluster,
         observed: &Observed,

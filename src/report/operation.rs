@@ -22,11 +22,11 @@ pub(super) fn operation(
     revision: &str,
 ) -> Option<Operation> {
     let (kind, plan, now_ms) = (facts.operation_kind()?, facts.plan, facts.observed.at_ms);
-    let is_same_wish = standing.observed_generation == facts.cluster.generation;
+    let is_same_spec = standing.observed_generation == facts.cluster.generation;
     // The time in which it waited for a person says nothing of its pace.
     let is_released = standing.phase == "Blocked" && facts.waiting(NEEDS_A_PERSON).is_none();
     let before =
-        standing.operation.clone().filter(|_| is_same_wish && !is_released).unwrap_or_default();
+        standing.operation.clone().filter(|_| is_same_spec && !is_released).unwrap_or_default();
     let started_at = before.started_at.parse().map(Timestamp::as_millisecond);
     let started_at_ms = started_at.unwrap_or(now_ms / 1000 * 1000);
     // What a person can do something about, before all that only follows from it.

@@ -14,14 +14,14 @@ use crate::validate::{Defaults, validate};
 const PRIMARY: &str = "00000000000000000000000000000000000000aa";
 const REPLICA: &str = "00000000000000000000000000000000000000bb";
 
-struct World {
+struct Fixture {
     object: RedisCluster,
     observed: Observed,
     plan: Plan,
     outcome: Outcome,
 }
 
-impl World {
+impl Fixture {
     fn cluster(&self) -> ValidatedCluster {
         let defaults = Defaults {
             node_repository: "node".into(),
@@ -89,7 +89,7 @@ fn pod(ordinal: u16, state: NodeState) -> PodFact {
 }
 
 /// One shard with a replica, at rest.
-fn at_rest() -> World {
+fn at_rest() -> Fixture {
     let object = serde_json::from_value(json!({
         "apiVersion": "holdfast.dev/v1alpha1",
         "kind": "RedisCluster",
@@ -139,7 +139,7 @@ fn at_rest() -> World {
         ..Observed::default()
     };
     let (plan, outcome) = (Plan::default(), Outcome::default());
-    World { object: object.unwrap(), observed, plan, outcome }
+    Fixture { object: object.unwrap(), observed, plan, outcome }
 }
 
 fn condition(status: &RedisClusterStatus, kind: &str) -> (String, String) {
@@ -147,8 +147,8 @@ fn condition(status: &RedisClusterStatus, kind: &str) -> (String, String) {
     (found.status.clone(), found.reason.clone())
 }
 
-fn is_ready(world: &World) -> bool {
-    condition(&world.report().status, "Ready").0 == "True"
+fn is_ready(fixture: &Fixture) -> bool {
+    condition(&fixture.report().status, "Ready").0 == "True"
 }
 
 #[test]
@@ -164,59 +164,59 @@ fn a_whole_cluster_is_ready_and_counted() {
 
 #[test]
 fn one_node_that_sees_it_otherwise_is_enough_not_to_be_ready() {
-    let mut world = at_rest();
-    world.state(1).peers[0].slots = vec![(0, 16000)];
-    assert!(!is_ready(&world));
-    let mut world = at_rest();
-    world.state(1).cluster_ok = false;
-    assert!(!is_ready(&world));
-    let mut world = at_rest();
-    world.state(0).peers[0].pfail = true;
-    assert!(!is_ready(&world));
-    let mut world = at_rest();
-    world.state(0).peers.clear();
-    assert!(!is_ready(&world));
-    let mut world = at_rest();
-    world.observed.pods[1].view = NodeView::Silent { for_ms: 5 };
-    assert!(!is_ready(&world));
+    let mut fixture = at_rest();
+    fixture.state(1).peers[0].slots = vec![(0, 16000)];
+    assert!(!is_ready(&fixture));
+    let mut fixture = at_rest();
+    fixture.state(1).cluster_ok = false;
+    assert!(!is_ready(&fixture));
+    let mut fixture = at_rest();
+    fixture.state(0).peers[0].pfail = true;
+    assert!(!is_ready(&fixture));
+    let mut fixture = at_rest();
+    fixture.state(0).peers.clear();
+    assert!(!is_ready(&fixture));
+    let mut fixture = at_rest();
+    fixture.observed.pods[1].view = NodeView::Silent { for_ms: 5 };
+    assert!(!is_ready(&fixture));
 }
 
 #[test]
 fn nothing_is_ready_while_something_is_to_be_done() {
-    let mut world = at_rest();
-    world.plan.steps.push(Step::AddFinalizer);
-    assert!(!is_ready(&world));
-    let mut world = at_rest();
-    world.outcome.failed.push((Step::AddFinalizer, "refused".into()));
-    let report = world.report();
+    let mut fixture = at_rest();
+    fixture.plan.steps.push(Step::AddFinalizer);
+    assert!(!is_ready(&fixture));
+    let mut fixture = at_rest();
+    fixture.outcome.failed.push((Step::AddFinalizer, "refused".into()));
+    let report = fixture.report();
     assert_eq!(condition(&report.status, "Ready").0, "False");
     assert_eq!(report.events[0].reason, "StepFailed");
 }
 
 #[test]
 fn a_world_at_rest_is_written_to_only_when_its_data_has_grown_by_much() {
-    let mut world = at_rest();
-    world.state(0).keys = 7_000_000;
-    world.state(0).used_bytes = 1 << 30;
-    let first = world.report().status;
-    world.object.status = Some(first.clone());
-    world.observed.at_ms += 3_600_000;
-    world.state(0).keys = 8_000_000;
-    world.state(0).used_bytes = 1 << 30;
-    let second = world.report();
+    let mut fixture = at_rest();
+    fixture.state(0).keys = 7_000_000;
+    fixture.state(0).used_bytes = 1 << 30;
+    let first = fixture.report().status;
+    fixture.object.status = Some(first.clone());
+    fixture.observed.at_ms += 3_600_000;
+    fixture.state(0).keys = 8_000_000;
+    fixture.state(0).used_bytes = 1 << 30;
+    let second = fixture.report();
     assert_eq!(second.status, first);
     assert!(second.events.is_empty(), "{:?}", second.events);
-    world.state(0).keys = 9_000_000;
-    assert_eq!(world.report().status.shard_status[0].keys, 9_000_000);
+    fixture.state(0).keys = 9_000_000;
+    assert_eq!(fixture.report().status.shard_status[0].keys, 9_000_000);
 }
 
 #[test]
 fn figures_are_fresh_once_something_else_changes() {
-    let mut world = at_rest();
-    world.object.status = Some(world.report().status);
-    world.state(0).keys = 8;
-    world.state(1).link_up = false;
-    let status = world.report().status;
+    let mut fixture = at_rest();
+    fixture.object.status = Some(fixture.report().status);
+    fixture.state(0).keys = 8;
+    fixture.state(1).link_up = false;
+    let status = fixture.report().status;
     assert_eq!(status.shard_status[0].keys, 8);
     assert_eq!(status.shard_status[0].health, "Syncing");
     assert_eq!(condition(&status, "Degraded"), ("True".into(), "ReplicaMissing".into()));
@@ -224,12 +224,12 @@ fn figures_are_fresh_once_something_else_changes() {
 
 #[test]
 fn a_condition_that_turns_gets_a_new_time_and_others_keep_theirs() {
-    let mut world = at_rest();
-    let first = world.report().status;
-    world.object.status = Some(first.clone());
-    world.observed.at_ms += 60_000;
-    world.state(1).link_up = false;
-    let second = world.report().status;
+    let mut fixture = at_rest();
+    let first = fixture.report().status;
+    fixture.object.status = Some(first.clone());
+    fixture.observed.at_ms += 60_000;
+    fixture.state(1).link_up = false;
+    let second = fixture.report().status;
     let time = |status: &RedisClusterStatus, kind: &str| {
         let found = status.conditions.iter().find(|condition| condition.type_ == kind);
         found.unwrap().last_transition_time.clone()
@@ -240,22 +240,22 @@ fn a_condition_that_turns_gets_a_new_time_and_others_keep_theirs() {
 
 #[test]
 fn what_was_recorded_in_this_pass_is_in_the_status() {
-    let mut world = at_rest();
-    world.observed.carried.formed = false;
-    let carried = Carried { formed: true, ..world.observed.carried.clone() };
-    world.outcome.done.push(Step::Record(carried));
-    assert!(world.report().status.formed);
+    let mut fixture = at_rest();
+    fixture.observed.carried.formed = false;
+    let carried = Carried { formed: true, ..fixture.observed.carried.clone() };
+    fixture.outcome.done.push(Step::Record(carried));
+    assert!(fixture.report().status.formed);
 }
 
 #[test]
 fn a_cluster_is_being_created_until_it_is_ready_for_the_first_time() {
-    let mut world = at_rest();
-    world.state(1).link_up = false;
-    assert_eq!(world.report().status.phase, "Creating");
+    let mut fixture = at_rest();
+    fixture.state(1).link_up = false;
+    assert_eq!(fixture.report().status.phase, "Creating");
     for (standing, then) in [("Creating", "Creating"), ("Ready", "Healing")] {
         let status = RedisClusterStatus { phase: standing.into(), ..Default::default() };
-        world.object.status = Some(status);
-        assert_eq!(world.report().status.phase, then);
+        fixture.object.status = Some(status);
+        assert_eq!(fixture.report().status.phase, then);
     }
 }
 
@@ -263,46 +263,46 @@ fn a_cluster_is_being_created_until_it_is_ready_for_the_first_time() {
 /// machine had room for the pod.
 #[test]
 fn a_cluster_is_degraded_when_a_copy_is_missing_for_long_and_nothing_mends_it() {
-    let mut world = at_rest();
-    world.object.status = Some(world.report().status);
-    world.observed.pods[1].view = NodeView::NotAsked;
-    world.plan.waiting_on.push(Waiting {
+    let mut fixture = at_rest();
+    fixture.object.status = Some(fixture.report().status);
+    fixture.observed.pods[1].view = NodeView::NotAsked;
+    fixture.plan.waiting_on.push(Waiting {
         reason: WaitingFor::PodRunning,
         about: "cache-0-1".into(),
         message: "the pod has no address yet".into(),
     });
     for (later_ms, phase) in [(0, "Healing"), (29_000, "Healing"), (1000, "Degraded")] {
-        world.observed.at_ms += later_ms;
-        let status = world.report().status;
+        fixture.observed.at_ms += later_ms;
+        let status = fixture.report().status;
         assert_eq!(status.phase, phase);
-        world.object.status = Some(status);
+        fixture.object.status = Some(status);
     }
-    world.plan.steps.push(Step::AddFinalizer);
-    assert_eq!(world.report().status.phase, "Healing");
+    fixture.plan.steps.push(Step::AddFinalizer);
+    assert_eq!(fixture.report().status.phase, "Healing");
 }
 
 #[test]
 fn lost_slots_are_a_risk_and_a_warning_once() {
-    let mut world = at_rest();
-    world.plan.waiting_on.push(Waiting {
+    let mut fixture = at_rest();
+    fixture.plan.waiting_on.push(Waiting {
         reason: WaitingFor::LostSlots,
         about: "cache-0".into(),
         message: "every copy is gone".into(),
     });
-    let report = world.report();
+    let report = fixture.report();
     assert_eq!(condition(&report.status, "DataLossRisk"), ("True".into(), "CopiesLost".into()));
     assert_eq!(report.status.phase, "Blocked");
     assert!(report.events.iter().any(|event| event.warning && event.reason == "CopiesLost"));
-    world.object.status = Some(report.status);
-    assert!(world.report().events.is_empty());
+    fixture.object.status = Some(report.status);
+    assert!(fixture.report().events.is_empty());
 }
 
 #[test]
 fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
-    let mut world = at_rest();
-    let standing = world.report().status;
-    world.object.status = Some(standing.clone());
-    let report = world.report_invalid();
+    let mut fixture = at_rest();
+    let standing = fixture.report().status;
+    fixture.object.status = Some(standing.clone());
+    let report = fixture.report_invalid();
     assert_eq!(condition(&report.status, "Ready"), ("False".into(), "InvalidSpec".into()));
     assert_eq!(condition(&report.status, "SlotsCovered"), condition(&standing, "SlotsCovered"));
     assert_eq!(report.status.cluster_id, standing.cluster_id);
@@ -312,62 +312,62 @@ fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
 /// The story: after a mistyped option the conditions stood still, and no alert told of an outage.
 #[test]
 fn an_outage_is_told_beside_an_invalid_wish() {
-    let mut world = at_rest();
+    let mut fixture = at_rest();
     let (about, message) = ("cache".into(), "no room".into());
-    world.plan.waiting_on.push(Waiting { reason: WaitingFor::NoRoom, about, message });
-    world.object.status = Some(world.report().status);
-    world.plan = Plan::default();
-    world.observed.pods[0].view = NodeView::Silent { for_ms: 0 };
-    let status = world.report_invalid().status;
+    fixture.plan.waiting_on.push(Waiting { reason: WaitingFor::NoRoom, about, message });
+    fixture.object.status = Some(fixture.report().status);
+    fixture.plan = Plan::default();
+    fixture.observed.pods[0].view = NodeView::Silent { for_ms: 0 };
+    let status = fixture.report_invalid().status;
     assert_eq!(condition(&status, "DataLossRisk").0, "True", "a typo ends no alarm");
     assert_eq!(condition(&status, "Available").0, "False");
     assert_eq!(condition(&status, "Degraded").1, "ShardDown");
-    world.object.status = Some(status.clone());
-    assert_eq!(world.report_invalid().status, status, "and it is not written again and again");
+    fixture.object.status = Some(status.clone());
+    assert_eq!(fixture.report_invalid().status, status, "and it is not written again and again");
 }
 
 /// The story: a renewal had a broken key, the nodes kept the old certificate, and the status and
 /// the alert went by the new one.
 #[test]
 fn the_certificate_that_is_told_is_one_that_nodes_show() {
-    let mut world = at_rest();
-    world.object.spec.tls = serde_json::from_value(json!({"secretName": "tls"})).unwrap();
-    let soon_ms = world.observed.at_ms + 1000;
+    let mut fixture = at_rest();
+    fixture.object.spec.tls = serde_json::from_value(json!({"secretName": "tls"})).unwrap();
+    let soon_ms = fixture.observed.at_ms + 1000;
     let renewed = CertificateState { serial: "2".into(), not_after_ms: 2 * soon_ms };
-    world.observed.certificate = Some(CertificateFact::Readable(renewed));
-    let told = |world: &World| {
-        let status = world.report().status;
+    fixture.observed.certificate = Some(CertificateFact::Readable(renewed));
+    let told = |fixture: &Fixture| {
+        let status = fixture.report().status;
         (status.certificate.clone().unwrap().serial, condition(&status, "TLSReady").1)
     };
-    assert_eq!(told(&world), ("2".into(), "CertificateValid".into()));
-    world.state(1).certificate =
+    assert_eq!(told(&fixture), ("2".into(), "CertificateValid".into()));
+    fixture.state(1).certificate =
         Some(CertificateState { serial: "1".into(), not_after_ms: soon_ms });
-    assert_eq!(told(&world), ("1".into(), "CertificateValid".into()));
-    world.observed.at_ms = soon_ms;
-    assert_eq!(told(&world).1, "CertificateExpired");
-    world.state(1).certificate_fault = "the key is another one's".into();
-    assert_eq!(told(&world).1, "CertificateRefused");
+    assert_eq!(told(&fixture), ("1".into(), "CertificateValid".into()));
+    fixture.observed.at_ms = soon_ms;
+    assert_eq!(told(&fixture).1, "CertificateExpired");
+    fixture.state(1).certificate_fault = "the key is another one's".into();
+    assert_eq!(told(&fixture).1, "CertificateRefused");
 }
 
 #[test]
 fn a_new_password_of_the_default_user_is_applied_when_every_node_takes_it() {
-    let mut world = at_rest();
-    world.observed.passwords.insert(world.cluster().password(), "new".into());
-    world.state(0).password_digest = "new".into();
-    world.state(1).password_digest = "old".into();
-    assert_eq!(condition(&world.report().status, "CredentialsApplied").1, "NodesPending");
-    world.state(1).password_digest = "new".into();
-    assert_eq!(condition(&world.report().status, "CredentialsApplied").0, "True");
+    let mut fixture = at_rest();
+    fixture.observed.passwords.insert(fixture.cluster().password(), "new".into());
+    fixture.state(0).password_digest = "new".into();
+    fixture.state(1).password_digest = "old".into();
+    assert_eq!(condition(&fixture.report().status, "CredentialsApplied").1, "NodesPending");
+    fixture.state(1).password_digest = "new".into();
+    assert_eq!(condition(&fixture.report().status, "CredentialsApplied").0, "True");
 }
 
 /// The story: the step told of pods that did not run, and not of the Secret that kept them from it.
 #[test]
 fn a_secret_that_is_waited_for_is_told_before_what_follows_from_it() {
-    let mut world = at_rest();
-    world.observed.pods[0].view = NodeView::NotAsked;
+    let mut fixture = at_rest();
+    fixture.observed.pods[0].view = NodeView::NotAsked;
     for (reason, about) in [(WaitingFor::PodRunning, "cache-0-0"), (WaitingFor::Secret, "Secret a")]
     {
-        world.plan.waiting_on.push(Waiting { reason, about: about.into(), message: "no".into() });
+        fixture.plan.waiting_on.push(Waiting { reason, about: about.into(), message: "no".into() });
     }
-    assert_eq!(world.report().status.operation.unwrap().step, "Secret a: no");
+    assert_eq!(fixture.report().status.operation.unwrap().step, "Secret a: no");
 }

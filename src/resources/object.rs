@@ -161,21 +161,21 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// True when everything in `wish` stands in `live` too: what others have added does not matter,
+/// True when everything in `desired` stands in `live` too: what others have added does not matter,
 /// what they have changed does.
-pub fn is_within(wish: &Value, live: &Value) -> bool {
-    match (wish, live) {
-        (Value::Object(wish), Value::Object(live)) => {
-            wish.iter().all(|(key, wish)| match live.get(key) {
-                Some(live) => is_within(wish, live),
+pub fn is_within(desired: &Value, live: &Value) -> bool {
+    match (desired, live) {
+        (Value::Object(desired), Value::Object(live)) => {
+            desired.iter().all(|(key, desired)| match live.get(key) {
+                Some(live) => is_within(desired, live),
                 // The API server leaves out what is empty.
-                None => is_empty(wish),
+                None => is_empty(desired),
             })
         }
-        (Value::Array(wish), Value::Array(live)) => {
-            wish.len() == live.len()
-                && wish.iter().zip(live).all(|(wish, live)| is_within(wish, live))
+        (Value::Array(desired), Value::Array(live)) => {
+            desired.len() == live.len()
+                && desired.iter().zip(live).all(|(desired, live)| is_within(desired, live))
         }
-        (wish, live) => wish == live,
+        (desired, live) => desired == live,
     }
 }

@@ -68,8 +68,8 @@ fn annotations(cluster: &ValidatedCluster) -> BTreeMap<&str, String> {
     if !cluster.config.at_start.is_empty() {
         all.insert(ANNOTATION_OPTIONS, json!(cluster.config.at_start).to_string());
     }
-    let wished = cluster.pod_template.annotations.iter();
-    all.extend(wished.map(|(name, value)| (name.as_str(), value.clone())));
+    let desired = cluster.pod_template.annotations.iter();
+    all.extend(desired.map(|(name, value)| (name.as_str(), value.clone())));
     all
 }
 
@@ -124,21 +124,21 @@ fn apart_within_shard(cluster: &ValidatedCluster, shard: u16) -> Value {
     ];
     let required: Vec<Value> = places
         .iter()
-        .filter(|(_, wish, _)| *wish == Spreading::Required)
+        .filter(|(_, desired, _)| *desired == Spreading::Required)
         .map(|(key, _, _)| term(key))
         .collect();
     let preferred: Vec<Value> = places
         .iter()
-        .filter(|(_, wish, _)| *wish == Spreading::Preferred)
+        .filter(|(_, desired, _)| *desired == Spreading::Preferred)
         .map(|(key, _, weight)| json!({"weight": weight, "podAffinityTerm": term(key)}))
         .collect();
     let mut affinity = json!(cluster.scheduling.affinity);
     for (when, mut terms) in [("required", required), ("preferred", preferred)] {
         if !terms.is_empty() {
             let field = format!("{when}DuringSchedulingIgnoredDuringExecution");
-            let wished = &mut affinity["podAntiAffinity"][field];
-            terms.extend(wished.as_array().into_iter().flatten().cloned());
-            *wished = json!(terms);
+            let desired = &mut affinity["podAntiAffinity"][field];
+            terms.extend(desired.as_array().into_iter().flatten().cloned());
+            *desired = json!(terms);
         }
     }
     affinity
@@ -147,8 +147,8 @@ fn apart_within_shard(cluster: &ValidatedCluster, shard: u16) -> Value {
 /// The cluster's pods evenly over machines: none holds most of the primaries. Not over zones: the
 /// scheduler would pass over every machine that has no zone, and spread nothing there.
 fn spread_evenly(cluster: &ValidatedCluster) -> Value {
-    let wished = cluster.scheduling.topology_spread_constraints.iter();
-    let mut all: Vec<Value> = wished.map(|constraint| json!(constraint)).collect();
+    let desired = cluster.scheduling.topology_spread_constraints.iter();
+    let mut all: Vec<Value> = desired.map(|constraint| json!(constraint)).collect();
     if all.is_empty() {
         let when = "ScheduleAnyway";
         all.push(json!({"maxSkew": 1, "topologyKey": MACHINE, "whenUnsatisfiable": when}));
@@ -165,22 +165,22 @@ fn containers(cluster: &ValidatedCluster) -> Vec<Value> {
     std::iter::once(container(cluster)).chain(beside).collect()
 }
 
-fn sidecar(wish: &Sidecar) -> Value {
+fn sidecar(desired: &Sidecar) -> Value {
     let env: Vec<Value> =
-        wish.env.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+        desired.env.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
     let mut container = json!({
-        "name": wish.name,
-        "image": wish.image,
+        "name": desired.name,
+        "image": desired.image,
         "env": env,
-        "resources": wish.resources,
+        "resources": desired.resources,
         "securityContext": without_privileges(),
     });
-    for (name, words) in [("command", &wish.command), ("args", &wish.args)] {
+    for (name, words) in [("command", &desired.command), ("args", &desired.args)] {
         if !words.is_empty() {
             container[name] = json!(words);
         }
     }
-    if wish.reads_data {
+    if desired.reads_data {
         container["volumeMounts"] =
             json!([{"name": stateful_set::VOLUME, "mountPath": "/data", "readOnly": true}]);
     }

@@ -155,9 +155,9 @@ fn a_shard_that_is_down_takes_no_other_with_it_unless_that_is_wished() {
             text.lines().filter(|line| line.starts_with("cluster-require-full-coverage"));
         said.next_back().unwrap().to_owned()
     };
-    let wished = json!({"shards": 1, "config": {"cluster-require-full-coverage": "yes"}});
+    let desired = json!({"shards": 1, "config": {"cluster-require-full-coverage": "yes"}});
     assert_eq!(last_word(json!({"shards": 1})), "cluster-require-full-coverage no");
-    assert_eq!(last_word(wished), "cluster-require-full-coverage \"yes\"");
+    assert_eq!(last_word(desired), "cluster-require-full-coverage \"yes\"");
 }
 
 /// Redirections named addresses, which no certificate does: clients that compare names failed.
@@ -171,11 +171,11 @@ fn with_tls_clients_are_sent_to_names_of_the_certificate_unless_they_cannot_look
     let tls = json!({"secretName": "cert"});
     assert!(!tells_names(json!({"shards": 1})));
     assert!(tells_names(json!({"shards": 1, "tls": tls})));
-    for (wish, expected) in [("hostname", true), ("ip", false)] {
-        let networking = json!({"endpointType": wish});
+    for (desired, expected) in [("hostname", true), ("ip", false)] {
+        let networking = json!({"endpointType": desired});
         assert_eq!(tells_names(json!({"shards": 1, "networking": networking})), expected);
         let secured = json!({"shards": 1, "networking": networking, "tls": tls});
-        assert_eq!(tells_names(secured), expected, "{wish}");
+        assert_eq!(tells_names(secured), expected, "{desired}");
     }
     let pod = &stateful_set_of(json!({"shards": 1}))["spec"]["template"]["spec"];
     let name = "$(POD_NAME).cache-nodes.$(POD_NAMESPACE).svc.cluster.local";
@@ -301,11 +301,14 @@ fn pod_names_are_read_back() {
 
 #[test]
 fn foreign_additions_do_not_matter_but_changes_do() {
-    let wish = json!({"spec": {"ports": [{"port": 6379}]}});
-    assert!(is_within(&wish, &json!({"spec": {"ports": [{"port": 6379, "nodePort": 1}], "x": 1}})));
-    assert!(!is_within(&wish, &json!({"spec": {"ports": [{"port": 6380}]}})));
+    let desired = json!({"spec": {"ports": [{"port": 6379}]}});
+    assert!(is_within(
+        &desired,
+        &json!({"spec": {"ports": [{"port": 6379, "nodePort": 1}], "x": 1}})
+    ));
+    assert!(!is_within(&desired, &json!({"spec": {"ports": [{"port": 6380}]}})));
     assert!(is_within(&json!({"a": 1, "labels": {}, "list": []}), &json!({"a": 1})));
-    assert!(!is_within(&wish, &json!({"spec": {"ports": [{"port": 6379}, {"port": 1}]}})));
+    assert!(!is_within(&desired, &json!({"spec": {"ports": [{"port": 6379}, {"port": 1}]}})));
 }
 
 /// For each port who may use it; nothing for everybody.

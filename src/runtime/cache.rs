@@ -33,7 +33,7 @@ use tokio::sync::watch;
 
 use crate::api::{LABEL_CLUSTER, RedisCluster};
 use crate::validate::InvalidSpec;
-use entry::{Kept, Shelved, version_of};
+use entry::{Cacheable, Entry, version_of};
 
 /// The released log target, which `--log-level` filters may name.
 const LOG: &str = "holdfast::observe::watch";
@@ -48,27 +48,30 @@ pub struct ClusterKey {
 }
 
 /// The objects of one kind, by cluster and name.
-pub struct Shelf<K> {
-    held: Mutex<Held<K>>,
+pub struct Cache<K> {
+    held: Mutex<Contents<K>>,
 }
 
-struct Held<K> {
-    current: BTreeMap<ClusterKey, BTreeMap<String, Kept<K>>>,
+struct Contents<K> {
+    current: BTreeMap<ClusterKey, BTreeMap<String, Entry<K>>>,
     /// The list that is being received; it replaces `current` when it is complete.
-    incoming: BTreeMap<ClusterKey, BTreeMap<String, Kept<K>>>,
+    incoming: BTreeMap<ClusterKey, BTreeMap<String, Entry<K>>>,
     /// The version of the last deletion that each watch has told, by its namespace.
     deleted: BTreeMap<Option<String>, u64>,
 }
 
-impl<K> Default for Shelf<K> {
+impl<K> Default for Cache<K> {
     fn default() -> Self {
-        let held =
-            Held { current: BTreeMap::new(), incoming: BTreeMap::new(), deleted: BTreeMap::new() };
+        let held = Contents {
+            current: BTreeMap::new(),
+            incoming: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+        };
         Self { held: Mutex::new(held) }
     }
 }
 
-impl<K: Shelved> Shelf<K> {
+impl<K: Cacheable> Cache<K> {
     /// All objects of a cluster, ordered by name.
     pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
         let held = self.lock();
@@ -76,7 +79,7 @@ impl<K: Shelved> Shelf<K> {
             .get(cluster)
             .into_iter()
             .flat_map(BTreeMap::values)
-            .filter_map(Kept::object)
+            .filter_map(Entry::object)
             .collect()
     }
 
@@ -137,12 +140,12 @@ impl<K: Shelved> Shelf<K> {
             Event::InitApply(object) => {
                 if let Some(key) = key_of(&object) {
                     let name = object.name_any();
-                    held.incoming.entry(key).or_default().insert(name, Kept::new(object));
+                    held.incoming.entry(key).or_default().insert(name, Entry::new(object));
                 }
                 Vec::new()
             }
             Event::InitDone => {
-                let Held { current, incoming, .. } = &mut *held;
+                let Contents { current, incoming, .. } = &mut *held;
                 let before = current.extract_if(.., |key, _| is_watched(key));
                 let mut keys: BTreeSet<_> = before.map(|(key, _)| key).collect();
                 for (key, listed) in incoming.extract_if(.., |key, _| is_watched(key)) {
@@ -154,47 +157,47 @@ impl<K: Shelved> Shelf<K> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Held<K>> {
+    fn lock(&self) -> MutexGuard<'_, Contents<K>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// An event may be older than what we have put here ourselves, or be the echo of it; then it is no
 /// news, and the answer is false.
-fn keep_newer<K: Shelved>(by_name: &mut BTreeMap<String, Kept<K>>, object: K) -> bool {
+fn keep_newer<K: Cacheable>(by_name: &mut BTreeMap<String, Entry<K>>, object: K) -> bool {
     let name = object.name_any();
     let is_known = by_name.get(&name).is_some_and(|kept| kept.is_as_new_as(&object));
     if !is_known {
-        by_name.insert(name, Kept::new(object));
+        by_name.insert(name, Entry::new(object));
     }
     !is_known
 }
 
 /// Everything that is watched.
 #[derive(Default)]
-pub struct Shelves {
+pub struct Caches {
     /// The objects that users write.
-    pub clusters: Shelf<RedisCluster>,
+    pub clusters: Cache<RedisCluster>,
     /// Of those, which cannot be read, and where.
     faults: Mutex<BTreeMap<ClusterKey, InvalidSpec>>,
     /// StatefulSets of clusters.
-    pub stateful_sets: Shelf<StatefulSet>,
+    pub stateful_sets: Cache<StatefulSet>,
     /// Pods of clusters.
-    pub pods: Shelf<Pod>,
+    pub pods: Cache<Pod>,
     /// The last that was known of pods that are gone, by cluster and uid.
     pub ended_pods: Mutex<BTreeMap<ClusterKey, Vec<Arc<Pod>>>>,
     /// Services of clusters.
-    pub services: Shelf<Service>,
+    pub services: Cache<Service>,
     /// ConfigMaps of clusters.
-    pub config_maps: Shelf<ConfigMap>,
+    pub config_maps: Cache<ConfigMap>,
     /// ServiceAccounts of clusters.
-    pub accounts: Shelf<ServiceAccount>,
+    pub accounts: Cache<ServiceAccount>,
     /// NetworkPolicies of clusters.
-    pub network_policies: Shelf<NetworkPolicy>,
+    pub network_policies: Cache<NetworkPolicy>,
     /// PodDisruptionBudgets of clusters.
-    pub budgets: Shelf<PodDisruptionBudget>,
+    pub budgets: Cache<PodDisruptionBudget>,
     /// Volume claims of clusters.
-    pub volumes: Shelf<PersistentVolumeClaim>,
+    pub volumes: Cache<PersistentVolumeClaim>,
     /// Clusters of which something that is not watched was written since it was last read.
     written: Mutex<BTreeSet<ClusterKey>>,
 }
@@ -213,7 +216,7 @@ fn watch_config() -> watcher::Config {
 /// Pods that are gone and still remembered, per cluster.
 const ENDED_PODS_MAX: usize = 64;
 
-impl Shelves {
+impl Caches {
     /// The field by which an object cannot be read; its spec on the shelf is a blank.
     pub fn fault_of(&self, key: &ClusterKey) -> Option<InvalidSpec> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
@@ -254,7 +257,7 @@ impl Shelves {
 }
 
 /// How long lists are waited for that the operator can do without.
-const WELCOME_DEADLINE: Duration = Duration::from_secs(3);
+const FIRST_LIST_DEADLINE: Duration = Duration::from_secs(3);
 
 /// What tells that the first lists of one namespace, or of all, are complete.
 #[derive(Clone)]
@@ -282,7 +285,10 @@ impl FirstLists {
         }
         for mut list in self.welcome {
             // Whoever lacks a right hears of it when the operator tries to use it.
-            drop(tokio::time::timeout(WELCOME_DEADLINE, list.wait_for(|complete| *complete)).await);
+            drop(
+                tokio::time::timeout(FIRST_LIST_DEADLINE, list.wait_for(|complete| *complete))
+                    .await,
+            );
         }
     }
 }
@@ -291,11 +297,11 @@ impl FirstLists {
 pub fn start(
     client: &Client,
     namespace: Option<&str>,
-    shelves: &Arc<Shelves>,
+    caches: &Arc<Caches>,
     wake: &UnboundedSender<ClusterKey>,
     tasks: &mut tokio::task::JoinSet<()>,
 ) -> FirstLists {
-    let watching = Watching { client, namespace, shelves, wake };
+    let watching = Watching { client, namespace, caches, wake };
     let needed = vec![
         watching.clusters(tasks),
         watching.objects(tasks, |s| &s.stateful_sets),
@@ -313,7 +319,7 @@ pub fn start(
 struct Watching<'a> {
     client: &'a Client,
     namespace: Option<&'a str>,
-    shelves: &'a Arc<Shelves>,
+    caches: &'a Arc<Caches>,
     wake: &'a UnboundedSender<ClusterKey>,
 }
 
@@ -331,28 +337,28 @@ impl Watching<'_> {
     fn objects<K>(
         &self,
         tasks: &mut tokio::task::JoinSet<()>,
-        shelf: fn(&Shelves) -> &Shelf<K>,
+        cache: fn(&Caches) -> &Cache<K>,
     ) -> watch::Receiver<bool>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-        K: Shelved + Clone + Debug + Send + Sync + 'static,
+        K: Cacheable + Clone + Debug + Send + Sync + 'static,
     {
-        self.objects_then(tasks, shelf, |_, _, _| ())
+        self.objects_then(tasks, cache, |_, _, _| ())
     }
 
     /// Watches a kind whose objects carry the cluster's name in a label.
     fn objects_then<K>(
         &self,
         tasks: &mut tokio::task::JoinSet<()>,
-        shelf: fn(&Shelves) -> &Shelf<K>,
-        when_gone: fn(&Shelves, &ClusterKey, K),
+        cache: fn(&Caches) -> &Cache<K>,
+        when_gone: fn(&Caches, &ClusterKey, K),
     ) -> watch::Receiver<bool>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
-        K: Shelved + Clone + Debug + Send + Sync + 'static,
+        K: Cacheable + Clone + Debug + Send + Sync + 'static,
     {
         let (complete, is_complete) = watch::channel(false);
-        let (shelves, wake) = (Arc::clone(self.shelves), self.wake.clone());
+        let (caches, wake) = (Arc::clone(self.caches), self.wake.clone());
         let config = watch_config().labels(LABEL_CLUSTER);
         let api = self.api::<K>();
         let namespace = self.namespace.map(str::to_owned);
@@ -373,10 +379,10 @@ impl Watching<'_> {
                 if let Event::Delete(object) = &event
                     && let Some(key) = by_label(object)
                 {
-                    when_gone(&shelves, &key, object.clone());
+                    when_gone(&caches, &key, object.clone());
                 }
                 let listed = matches!(event, Event::InitDone);
-                for key in shelf(&shelves).take_in(event, namespace.as_deref(), by_label) {
+                for key in cache(&caches).take_in(event, namespace.as_deref(), by_label) {
                     // The receiver is gone only when the operator ends.
                     let _ = wake.send(key);
                 }
@@ -391,7 +397,7 @@ impl Watching<'_> {
     /// Watches RedisClusters. An object that cannot be read must not hide the others.
     fn clusters(&self, tasks: &mut tokio::task::JoinSet<()>) -> watch::Receiver<bool> {
         let (complete, is_complete) = watch::channel(false);
-        let (shelves, wake) = (Arc::clone(self.shelves), self.wake.clone());
+        let (caches, wake) = (Arc::clone(self.caches), self.wake.clone());
         let resource = ApiResource::erase::<RedisCluster>(&());
         let api: Api<DynamicObject> = match self.namespace {
             Some(namespace) => Api::namespaced_with(self.client.clone(), namespace, &resource),
@@ -412,9 +418,9 @@ impl Watching<'_> {
                         continue;
                     }
                 };
-                let Some(event) = readable(event, &shelves) else { continue };
+                let Some(event) = readable(event, &caches) else { continue };
                 let listed = matches!(event, Event::InitDone);
-                for key in shelves.clusters.take_in(event, namespace.as_deref(), by_name) {
+                for key in caches.clusters.take_in(event, namespace.as_deref(), by_name) {
                     // The receiver is gone only when the operator ends.
                     let _ = wake.send(key);
                 }
@@ -427,7 +433,7 @@ impl Watching<'_> {
     }
 }
 
-fn readable(event: Event<DynamicObject>, shelves: &Shelves) -> Option<Event<RedisCluster>> {
+fn readable(event: Event<DynamicObject>, caches: &Caches) -> Option<Event<RedisCluster>> {
     let keep = |raw: DynamicObject| {
         let name = raw.name_any();
         let reading = match parse::read(raw) {
@@ -441,7 +447,7 @@ fn readable(event: Event<DynamicObject>, shelves: &Shelves) -> Option<Event<Redi
             }
         };
         let object = reading.object;
-        shelves.note_fault(by_name(&object)?, reading.fault);
+        caches.note_fault(by_name(&object)?, reading.fault);
         Some(object)
     };
     Some(match event {
@@ -449,7 +455,7 @@ fn readable(event: Event<DynamicObject>, shelves: &Shelves) -> Option<Event<Redi
         Event::InitApply(raw) => Event::InitApply(keep(raw)?),
         Event::Delete(raw) => {
             let object = keep(raw)?;
-            shelves.note_fault(by_name(&object)?, None);
+            caches.note_fault(by_name(&object)?, None);
             Event::Delete(object)
         }
         Event::Init => Event::Init,

@@ -28,7 +28,7 @@ const SERIES_AGE_MAX: Duration = Duration::from_mins(10);
 const CONTROLLER: &str = "holdfast.dev/operator";
 
 /// Uid of the object, reason, words.
-type Sentence = (String, String, String);
+type SeriesKey = (String, String, String);
 
 struct Series {
     name: String,
@@ -40,12 +40,12 @@ struct Series {
 /// What has been published lately.
 pub struct Events {
     instance: String,
-    series: Mutex<BTreeMap<Sentence, Series>>,
+    series: Mutex<BTreeMap<SeriesKey, Series>>,
 }
 
 /// What is to be written about a sentence.
 #[derive(Debug, PartialEq, Eq)]
-enum Writing {
+enum Write {
     Nothing,
     New,
     Repetition { name: String, count: i32 },
@@ -69,9 +69,9 @@ impl Events {
         let uid = object.uid().unwrap_or_default();
         let sentence = (uid, note.reason.clone(), note.note.clone());
         match self.writing(&sentence, Instant::now()) {
-            Writing::Nothing => Ok(()),
-            Writing::New => self.create(&api, object, note, sentence).await,
-            Writing::Repetition { name, count } => {
+            Write::Nothing => Ok(()),
+            Write::New => self.create(&api, object, note, sentence).await,
+            Write::Repetition { name, count } => {
                 let last_observed_time = MicroTime(Timestamp::now());
                 let series = EventSeries { count, last_observed_time };
                 let patch = serde_json::json!({ "series": series });
@@ -87,16 +87,16 @@ impl Events {
         }
     }
 
-    fn writing(&self, sentence: &Sentence, now: Instant) -> Writing {
+    fn writing(&self, sentence: &SeriesKey, now: Instant) -> Write {
         let mut known = self.series.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|_, series| now.duration_since(series.first_at) < SERIES_AGE_MAX);
-        let Some(series) = known.get_mut(sentence) else { return Writing::New };
+        let Some(series) = known.get_mut(sentence) else { return Write::New };
         series.count = series.count.saturating_add(1);
         if now.duration_since(series.written_at) < QUIET {
-            return Writing::Nothing;
+            return Write::Nothing;
         }
         series.written_at = now;
-        Writing::Repetition { name: series.name.clone(), count: series.count }
+        Write::Repetition { name: series.name.clone(), count: series.count }
     }
 
     async fn create(
@@ -104,7 +104,7 @@ impl Events {
         api: &Api<Event>,
         object: &RedisCluster,
         note: &EventNote,
-        sentence: Sentence,
+        sentence: SeriesKey,
     ) -> ::kube::Result<()> {
         let now = Timestamp::now();
         let name = format!("{}.{:x}", object.name_any(), now.as_nanosecond());
@@ -132,7 +132,7 @@ impl Events {
         Ok(())
     }
 
-    fn remember(&self, sentence: Sentence, name: String, now: Instant) {
+    fn remember(&self, sentence: SeriesKey, name: String, now: Instant) {
         let series = Series { name, count: 1, first_at: now, written_at: now };
         self.series.lock().unwrap_or_else(PoisonError::into_inner).insert(sentence, series);
     }
@@ -142,31 +142,31 @@ impl Events {
 mod tests {
     use super::*;
 
-    fn sentence(note: &str) -> Sentence {
+    fn sentence(note: &str) -> SeriesKey {
         ("uid".to_owned(), "Promoted".to_owned(), note.to_owned())
     }
 
     #[test]
     fn a_repetition_is_counted_and_told_only_after_a_while() {
         let (events, start) = (Events::new("a".into()), Instant::now());
-        assert_eq!(events.writing(&sentence("x"), start), Writing::New);
+        assert_eq!(events.writing(&sentence("x"), start), Write::New);
         events.remember(sentence("x"), "cache.1".into(), start);
-        assert_eq!(events.writing(&sentence("x"), start), Writing::Nothing);
+        assert_eq!(events.writing(&sentence("x"), start), Write::Nothing);
         let later = events.writing(&sentence("x"), start + QUIET);
-        assert_eq!(later, Writing::Repetition { name: "cache.1".into(), count: 3 });
+        assert_eq!(later, Write::Repetition { name: "cache.1".into(), count: 3 });
     }
 
     #[test]
     fn other_words_are_another_event() {
         let (events, start) = (Events::new("a".into()), Instant::now());
         events.remember(sentence("x"), "cache.1".into(), start);
-        assert_eq!(events.writing(&sentence("y"), start), Writing::New);
+        assert_eq!(events.writing(&sentence("y"), start), Write::New);
     }
 
     #[test]
     fn after_a_long_time_a_repetition_is_a_new_event() {
         let (events, start) = (Events::new("a".into()), Instant::now());
         events.remember(sentence("x"), "cache.1".into(), start);
-        assert_eq!(events.writing(&sentence("x"), start + SERIES_AGE_MAX), Writing::New);
+        assert_eq!(events.writing(&sentence("x"), start + SERIES_AGE_MAX), Write::New);
     }
 }

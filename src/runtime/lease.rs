@@ -117,7 +117,7 @@ pub struct Leadership {
 pub async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
     let api: Api<Lease> = Api::namespaced(client.clone(), &settings.namespace);
     let mut watched = Watched::default();
-    let mut holder_told = String::new();
+    let mut logged_holder = String::new();
     loop {
         let asked_at = Instant::now();
         let attempt = attempt(&api, settings, &mut watched);
@@ -135,12 +135,12 @@ pub async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
                 };
             }
             Ok(Ok(Attempt::HeldBy(holder))) => {
-                if holder != holder_told {
+                if holder != logged_holder {
                     tracing::info!(
                         target: LOG, holder,
                         "Another operator leads; this one stands by."
                     );
-                    holder_told = holder;
+                    logged_holder = holder;
                 }
             }
             Ok(Err(e)) => tracing::warn!(target: LOG, error = %e, "The Lease could not be taken."),

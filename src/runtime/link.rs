@@ -33,7 +33,7 @@ pub(crate) const CONTROL_USER: &str = "holdfast";
 const IDLE_MAX: Duration = Duration::from_mins(3);
 
 /// A connection that was younger than this when it broke is no news: the node refuses us.
-const NEWS_AGE_MIN: Duration = Duration::from_secs(1);
+const WAKE_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// Where a node's control port is, and which incarnation is meant.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -142,7 +142,7 @@ impl Links {
     ) -> Result<Value, LinkError> {
         let order = async {
             let kept = match self.kept(at, password) {
-                Some(kept) => match introduce(&kept, at, token, node_id).await {
+                Some(kept) => match fence_and_identify(&kept, at, token, node_id).await {
                     Ok(()) => Some(kept),
                     Err(LinkError::Broken { .. }) => {
                         self.drop_link(at);
@@ -156,7 +156,7 @@ impl Links {
                 Some(kept) => kept,
                 None => {
                     let fresh = self.connect(at, password).await?;
-                    introduce(&fresh, at, token, node_id).await?;
+                    fence_and_identify(&fresh, at, token, node_id).await?;
                     fresh
                 }
             };
@@ -197,7 +197,7 @@ impl Links {
         let (cluster, news) = (at.cluster.clone(), self.broken.clone());
         let made = Instant::now();
         let when_over = move || {
-            if made.elapsed() >= NEWS_AGE_MIN {
+            if made.elapsed() >= WAKE_AGE_MIN {
                 // Nobody listens only when the operator ends.
                 let _ = news.send(cluster);
             }
@@ -221,7 +221,7 @@ impl Links {
 
 /// Says by which token commands come, and makes sure that the right node listens. Both each time:
 /// what was remembered could belong to a connection that broke.
-async fn introduce(
+async fn fence_and_identify(
     connection: &Connection,
     at: &Endpoint,
     token: u64,
@@ -252,13 +252,13 @@ async fn send(connection: &Connection, at: &Endpoint, cmd: &Cmd) -> Result<Value
         } else {
             let code = e.code().unwrap_or_default();
             let reason = format!("{code} {}", e.detail().unwrap_or_default()).trim().to_owned();
-            LinkError::Refused { address, command: first_words(cmd), reason }
+            LinkError::Refused { address, command: command_name(cmd), reason }
         }
     })
 }
 
 /// The command's name and subcommand, for logs; arguments may be long and are left out.
-fn first_words(cmd: &Cmd) -> String {
+fn command_name(cmd: &Cmd) -> String {
     let words = cmd.args_iter().take(2).filter_map(|arg| match arg {
         redis::Arg::Simple(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
         _ => None,

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::media::{self, Shape};
 use super::route::{self, Query, Route};
-use super::{Body, Door, stream};
+use super::{Body, Server, stream};
 use crate::local::api::now_ms;
 use crate::local::logs;
 
@@ -24,15 +24,15 @@ const BODY_BYTES_MAX: usize = 3 << 20;
 type Answer = Result<Response<Body>, Failure>;
 
 /// Answers a request; a failure becomes its Status object.
-pub(super) async fn answer(door: &Door, request: Request<Incoming>) -> Response<Body> {
-    match attempt(door, request).await {
+pub(super) async fn answer(server: &Server, request: Request<Incoming>) -> Response<Body> {
+    match attempt(server, request).await {
         Ok(response) => response,
         Err(failure) => reply(failure.code(), &failure.to_status(), &[]),
     }
 }
 
-struct Asked<'a> {
-    door: &'a Door,
+struct ApiRequest<'a> {
+    server: &'a Server,
     method: Method,
     query: Query,
     accept: String,
@@ -41,20 +41,22 @@ struct Asked<'a> {
     body: Bytes,
 }
 
-async fn attempt(door: &Door, request: Request<Incoming>) -> Answer {
+async fn attempt(server: &Server, request: Request<Incoming>) -> Answer {
     let text = |name: header::HeaderName| {
         let value = request.headers().get(name).and_then(|value| value.to_str().ok());
         value.unwrap_or("").to_owned()
     };
-    if text(header::AUTHORIZATION) != format!("Bearer {}", door.token) {
+    if text(header::AUTHORIZATION) != format!("Bearer {}", server.token) {
         return Err(Failure::Unauthorized);
     }
     let path = request.uri().path().to_owned();
-    let route =
-        door.api.read(|store| route::find(&path, store.types())).ok_or(Failure::NoSuchResource)?;
+    let route = server
+        .api
+        .read(|store| route::find(&path, store.types()))
+        .ok_or(Failure::NoSuchResource)?;
     let agent = text(header::USER_AGENT);
-    let mut asked = Asked {
-        door,
+    let mut asked = ApiRequest {
+        server,
         method: request.method().clone(),
         query: Query::parse(request.uri().query().unwrap_or("")),
         accept: text(header::ACCEPT),
@@ -81,11 +83,11 @@ async fn attempt(door: &Door, request: Request<Incoming>) -> Answer {
     }
 }
 
-impl Asked<'_> {
+impl ApiRequest<'_> {
     fn document(&self, route: &Route) -> Answer {
         let aggregated = self.accept.contains("as=APIGroupDiscoveryList")
             && self.accept.contains("v=v2;") | self.accept.contains("v=v2,");
-        let document = self.door.api.read(|store| {
+        let document = self.server.api.read(|store| {
             let types = store.types();
             match route {
                 Route::Version => Some(version()),
@@ -121,8 +123,9 @@ impl Asked<'_> {
     fn collection(&self, of: &TypeId, namespace: Option<String>) -> Answer {
         match self.method {
             Method::GET if self.query.flag("watch") => {
-                let of = self.door.api.read(|store| store.type_of(of))?;
-                let body = stream::start(&self.door.api, of, namespace, &self.query, self.shape())?;
+                let of = self.server.api.read(|store| store.type_of(of))?;
+                let body =
+                    stream::start(&self.server.api, of, namespace, &self.query, self.shape())?;
                 Ok(json_response(StatusCode::OK, body))
             }
             Method::GET => self.list(of, namespace.as_deref()),
@@ -130,7 +133,7 @@ impl Asked<'_> {
             Method::DELETE => {
                 let options = self.delete_options()?;
                 let list = self.query.list_options()?;
-                self.door.api.write(|store, now| {
+                self.server.api.write(|store, now| {
                     let context = self.query.context(now, &self.client)?;
                     store.delete_collection(of, namespace.as_deref(), &list, &options, &context)
                 })?;
@@ -142,7 +145,7 @@ impl Asked<'_> {
 
     fn list(&self, of: &TypeId, namespace: Option<&str>) -> Answer {
         let options = self.query.list_options()?;
-        let (of, page) = self.door.api.read(|store| {
+        let (of, page) = self.server.api.read(|store| {
             Ok::<_, Failure>((store.type_of(of)?, store.list(of, namespace, &options)?))
         })?;
         let mut metadata = json!({"resourceVersion": page.revision.to_string()});
@@ -156,7 +159,7 @@ impl Asked<'_> {
     fn create(&self, of: &TypeId, namespace: &str) -> Answer {
         let body = media::object(&self.content_type, &self.body)?;
         let target = Target::new(of, namespace, "");
-        let (of, written) = self.door.api.write(|store, now| {
+        let (of, written) = self.server.api.write(|store, now| {
             let context = self.query.context(now, &self.client)?;
             Ok::<_, Failure>((store.type_of(of)?, store.create(&target, body, &context)?))
         })?;
@@ -167,7 +170,7 @@ impl Asked<'_> {
     fn object(&self, target: &Target) -> Answer {
         match self.method {
             Method::GET => {
-                let (of, found) = self.door.api.read(|store| {
+                let (of, found) = self.server.api.read(|store| {
                     Ok::<_, Failure>((store.type_of(&target.of)?, store.get(target)?))
                 })?;
                 Ok(reply(200, &self.show(&of, &found, target), &[]))
@@ -205,7 +208,7 @@ impl Asked<'_> {
             &holdfast_api_store::Context<'_>,
         ) -> Result<holdfast_api_store::store::Written, Failure>,
     ) -> Answer {
-        let (of, written) = self.door.api.write(|store, now| {
+        let (of, written) = self.server.api.write(|store, now| {
             let context = self.query.context(now, &self.client)?;
             Ok::<_, Failure>((store.type_of(&target.of)?, write(store, &context)?))
         })?;
@@ -218,7 +221,7 @@ impl Asked<'_> {
             return Err(Failure::MethodNotAllowed);
         }
         let options = self.delete_options()?;
-        let (of, last, stands) = self.door.api.write(|store, now| {
+        let (of, last, stands) = self.server.api.write(|store, now| {
             let context = self.query.context(now, &self.client)?;
             let of = store.type_of(&target.of)?;
             let last = store.delete(target, &options, &context)?;
@@ -263,7 +266,7 @@ impl Asked<'_> {
     }
 
     fn log(&self, target: &Target) -> Answer {
-        let pod = self.door.api.read(|store| store.get(&target.through("")))?;
+        let pod = self.server.api.read(|store| store.get(&target.through("")))?;
         let container = match self.query.text("container") {
             "" => object::items(&pod, &["spec", "containers"])
                 .first()
@@ -271,9 +274,9 @@ impl Asked<'_> {
             named => named,
         };
         let tail = self.query.number("tailLines").and_then(|n| usize::try_from(n).ok());
-        let file = logs::file(&self.door.logs, &pod, container, self.query.flag("previous"));
+        let file = logs::file(&self.server.logs, &pod, container, self.query.flag("previous"));
         let body = if self.query.flag("follow") {
-            logs::follow(file, tail, self.door.api.clone(), target.through(""))
+            logs::follow(file, tail, self.server.api.clone(), target.through(""))
         } else {
             Full::new(logs::read(&file, tail).into()).boxed_unsync()
         };

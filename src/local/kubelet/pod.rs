@@ -32,12 +32,12 @@ use crate::local::logs;
 const BACK_OFF_MIN: Duration = Duration::from_secs(10);
 const BACK_OFF_MAX: Duration = Duration::from_mins(5);
 /// A life of this length forgives the failures before it.
-const FORGIVEN_AFTER: Duration = Duration::from_mins(10);
+const BACK_OFF_RESET_AFTER: Duration = Duration::from_mins(10);
 /// How long a child may take to end when the whole of `holdfast local` ends.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// Lives until the pod is gone and its process has ended; returns its uid.
-pub(super) async fn live(kubelet: Arc<Kubelet>, pod: Arc<Value>) -> String {
+pub(super) async fn run_pod(kubelet: Arc<Kubelet>, pod: Arc<Value>) -> String {
     let uid = object::uid(&pod).to_owned();
     let address = match kubelet.addresses.lock() {
         Ok(mut addresses) => addresses.take(),
@@ -53,16 +53,16 @@ pub(super) async fn live(kubelet: Arc<Kubelet>, pod: Arc<Value>) -> String {
         started: false,
         ready: false,
     };
-    let mut life = Life { kubelet, pod, address, facts, failures: 0 };
-    life.run().await;
-    let folder = render::pod_folder(&life.kubelet.settings, &life.pod);
+    let mut worker = PodWorker { kubelet, pod, address, facts, failures: 0 };
+    worker.run().await;
+    let folder = render::pod_folder(&worker.kubelet.settings, &worker.pod);
     if let Err(e) = fs::remove_dir_all(&folder) {
         tracing::debug!(folder = %folder.display(), error = %e, "A pod's folder stays.");
     }
     uid
 }
 
-struct Life {
+struct PodWorker {
     kubelet: Arc<Kubelet>,
     pod: Arc<Value>,
     address: Ipv4Addr,
@@ -78,7 +78,7 @@ enum Wake {
     Stopped,
 }
 
-impl Life {
+impl PodWorker {
     async fn run(&mut self) {
         let mut changes = self.kubelet.api.changes();
         let mut stopped = self.kubelet.stopped.clone();
@@ -90,7 +90,7 @@ impl Life {
             }
             match self.prepare() {
                 Ok((container, command)) => {
-                    if !self.one_life(&container, &command).await {
+                    if !self.run_container(&container, &command).await {
                         return;
                     }
                 }
@@ -140,7 +140,7 @@ impl Life {
     }
 
     /// Starts the container and stays with it; false when the pod is over.
-    async fn one_life(&mut self, container: &Value, command: &Command) -> bool {
+    async fn run_container(&mut self, container: &Value, command: &Command) -> bool {
         let mut child = match self.start(container, command) {
             Ok(child) => child,
             Err(e) => {
@@ -152,7 +152,7 @@ impl Life {
         };
         let begun = Instant::now();
         let mut probes = Probes::new(container, self.address, begun);
-        let (over, status) = self.attend(container, &mut child, &mut probes).await;
+        let (over, status) = self.supervise(container, &mut child, &mut probes).await;
         self.ended(status);
         if over {
             self.report();
@@ -196,7 +196,7 @@ impl Life {
 
     /// Waits for the child's end, and brings it about when the pod is deleted or fails its
     /// probes. True when the pod is over with it.
-    async fn attend(
+    async fn supervise(
         &mut self,
         container: &Value,
         child: &mut Child,
@@ -298,7 +298,7 @@ impl Life {
         if let Stage::Ended(end) = &self.facts.stage {
             self.facts.last = Some(end.clone());
         }
-        self.failures = if lived >= FORGIVEN_AFTER { 0 } else { self.failures + 1 };
+        self.failures = if lived >= BACK_OFF_RESET_AFTER { 0 } else { self.failures + 1 };
         self.facts.restarts += 1;
         let doublings = self.failures.saturating_sub(2).min(10);
         if self.failures < 2 {

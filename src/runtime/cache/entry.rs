@@ -23,16 +23,16 @@ use serde::de::DeserializeOwned;
 use crate::api::{ANNOTATION_OPTIONS, RedisCluster};
 
 /// What lies on a shelf.
-pub trait Shelved: ResourceExt + Serialize + DeserializeOwned {
+pub trait Cacheable: ResourceExt + Serialize + DeserializeOwned {
     /// False for what is asked for too often to be read each time.
     const IS_PACKED: bool = true;
 
     /// Drops what nobody reads of this kind.
-    fn shed(&mut self) {}
+    fn strip_unused(&mut self) {}
 }
 
 /// One version of an object.
-pub(super) struct Kept<K> {
+pub(super) struct Entry<K> {
     uid: Option<String>,
     version: Option<u64>,
     form: Form<K>,
@@ -43,10 +43,10 @@ enum Form<K> {
     Packed(Box<[u8]>),
 }
 
-impl<K: Shelved> Kept<K> {
+impl<K: Cacheable> Entry<K> {
     pub(super) fn new(mut object: K) -> Self {
         object.meta_mut().managed_fields = None;
-        object.shed();
+        object.strip_unused();
         let (uid, version) = (object.uid(), version_of(&object));
         let form = match K::IS_PACKED.then(|| serde_json::to_vec(&object)) {
             Some(Ok(json)) => Form::Packed(json.as_slice().into()),
@@ -75,24 +75,24 @@ pub(crate) fn version_of(object: &impl ResourceExt) -> Option<u64> {
     object.resource_version()?.parse().ok()
 }
 
-impl Shelved for RedisCluster {
+impl Cacheable for RedisCluster {
     const IS_PACKED: bool = false;
 }
 
-impl Shelved for Service {}
-impl Shelved for ConfigMap {}
-impl Shelved for ServiceAccount {}
-impl Shelved for NetworkPolicy {}
-impl Shelved for PersistentVolumeClaim {}
+impl Cacheable for Service {}
+impl Cacheable for ConfigMap {}
+impl Cacheable for ServiceAccount {}
+impl Cacheable for NetworkPolicy {}
+impl Cacheable for PersistentVolumeClaim {}
 
-impl Shelved for PodDisruptionBudget {
-    fn shed(&mut self) {
+impl Cacheable for PodDisruptionBudget {
+    fn strip_unused(&mut self) {
         self.status = None;
     }
 }
 
-impl Shelved for StatefulSet {
-    fn shed(&mut self) {
+impl Cacheable for StatefulSet {
+    fn strip_unused(&mut self) {
         for pod in self.spec.iter_mut().filter_map(|spec| spec.template.spec.as_mut()) {
             let containers = only_resources(std::mem::take(&mut pod.containers));
             *pod = PodSpec { containers, ..PodSpec::default() };
@@ -100,8 +100,8 @@ impl Shelved for StatefulSet {
     }
 }
 
-impl Shelved for Pod {
-    fn shed(&mut self) {
+impl Cacheable for Pod {
+    fn strip_unused(&mut self) {
         let PodSpec { node_name, containers, .. } = self.spec.take().unwrap_or_default();
         let containers = only_resources(containers);
         self.spec = Some(PodSpec { node_name, containers, ..PodSpec::default() });
@@ -150,7 +150,7 @@ mod tests {
         });
         let expected: Pod = serde_json::from_value(read.clone()).unwrap();
         read["spec"]["containers"][0]["image"] = json!("nobody reads it");
-        let kept = Kept::<Pod>::new(serde_json::from_value(read).unwrap());
+        let kept = Entry::<Pod>::new(serde_json::from_value(read).unwrap());
         assert_eq!(*kept.object().unwrap(), expected);
     }
 }

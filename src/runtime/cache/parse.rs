@@ -14,7 +14,7 @@ use crate::validate::InvalidSpec;
 
 /// What came of reading an object.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct Parsed {
     /// The object; where there is a fault, with a blank for a spec.
     pub(super) object: RedisCluster,
     /// The field that cannot be read.
@@ -25,10 +25,10 @@ pub(super) struct Reading {
 ///
 /// # Errors
 /// When not even its status can be read, so that nothing may be written to it.
-pub(super) fn read(raw: DynamicObject) -> Result<Reading, String> {
+pub(super) fn read(raw: DynamicObject) -> Result<Parsed, String> {
     let mut value = serde_json::to_value(raw).map_err(|e| e.to_string())?;
     let error = match serde_path_to_error::deserialize::<_, RedisCluster>(&value) {
-        Ok(object) => return Ok(Reading { object, fault: None }),
+        Ok(object) => return Ok(Parsed { object, fault: None }),
         Err(error) => error,
     };
     let fault =
@@ -38,14 +38,14 @@ pub(super) fn read(raw: DynamicObject) -> Result<Reading, String> {
     }
     let object = serde_json::from_value(Value::clone(&value))
         .map_err(|_| format!("{}: {}", fault.path, fault.message))?;
-    Ok(Reading { object, fault: Some(fault) })
+    Ok(Parsed { object, fault: Some(fault) })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read_from(spec: Value, status: Value) -> Result<Reading, String> {
+    fn read_from(spec: Value, status: Value) -> Result<Parsed, String> {
         let object = json!({
             "apiVersion": "holdfast.dev/v1alpha1", "kind": "RedisCluster",
             "metadata": {"name": "cache", "namespace": "db", "generation": 4},

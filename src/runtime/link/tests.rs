@@ -55,7 +55,7 @@ async fn converse(
             }
             if reply == "later" {
                 stream.write_all(b"+OK\r\n").await.unwrap();
-                tokio::time::sleep(NEWS_AGE_MIN + NEWS_AGE_MIN / 2).await;
+                tokio::time::sleep(WAKE_AGE_MIN + WAKE_AGE_MIN / 2).await;
                 return;
             }
             if reply != "silence" {

@@ -35,14 +35,14 @@ pub(crate) struct StandIns {
 impl StandIns {
     pub(crate) async fn start() -> Self {
         let mut store = bootstrap::empty_store(1);
-        bootstrap::furnish(&mut store, 0).unwrap();
+        bootstrap::seed_objects(&mut store, 0).unwrap();
         let (api, credentials) = (Api::new(store), Credentials::generate().unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let kubeconfig = credentials.kubeconfig(listener.local_addr().unwrap());
         let kubeconfig = serde_json::from_value(kubeconfig).unwrap();
         let options = KubeConfigOptions::default();
         let config = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();
-        let door = http::Door { api: api.clone(), token: credentials.token, logs: "".into() };
+        let door = http::Server { api: api.clone(), token: credentials.token, logs: "".into() };
         tokio::spawn(http::serve(listener, credentials.tls, Arc::new(door)));
         let last_ip = Ipv4Addr::new(127, 255, 0, 0).to_bits();
         Self { api, client: config.try_into().unwrap(), clusters: BTreeMap::new(), last_ip }

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use holdfast::api::{Carried, RedisCluster};
 use holdfast::facts::{ContainerFact, EndedContainer, Incarnation, NodeView, PodFact};
 use holdfast::resources::pod_name;
-use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, sift};
+use holdfast::validate::{Defaults, InvalidSpec, ValidatedCluster, validate_partially};
 use holdfast_wire::id::NodeId;
 use serde_json::{Value, json};
 
@@ -200,7 +200,7 @@ impl World {
             operator_namespace: None,
             has_dns: true,
         };
-        sift(&self.object(), &defaults)
+        validate_partially(&self.object(), &defaults)
     }
 
     fn fresh(&mut self) -> u64 {

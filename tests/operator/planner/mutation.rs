@@ -8,7 +8,7 @@
 //! 3. after bad wishes a good one heals without a hand;
 //! 4. what is admitted converges, or names the field or the person that it waits for.
 
-use holdfast::local::bootstrap::{empty_store, furnish};
+use holdfast::local::bootstrap::{empty_store, seed_objects};
 use holdfast::plan::{Plan, WaitingFor};
 use holdfast::resources::{Kind, is_within};
 use holdfast_api_store::{ApiStore, Context, DeleteOptions, Target, TypeId};
@@ -78,7 +78,7 @@ struct Walk {
 impl Walk {
     fn new() -> Self {
         let mut store = empty_store(1);
-        furnish(&mut store, 0).unwrap();
+        seed_objects(&mut store, 0).unwrap();
         let world = World::new(Value::Null);
         Self { store, world, story: String::new(), counts: Counts::default() }
     }

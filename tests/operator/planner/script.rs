@@ -36,7 +36,12 @@ fn perform(world: &mut World, command: &str) -> String {
     match verb {
         "wish" => world.spec = serde_norway::from_str(rest).unwrap(),
         "plan" => return say(&plan_of(world)),
-        "rescue" => return say(&holdfast::plan::rescue(&world.sifted().0, &world.observe())),
+        "rescue" => {
+            return say(&holdfast::plan::plan_for_invalid_spec(
+                &world.sifted().0,
+                &world.observe(),
+            ));
+        }
         "step" => step(world),
         "steps" => (0..rest.parse().unwrap()).for_each(|_| step(world)),
         "tick" => world.tick(),

@@ -155,11 +155,11 @@ fn grace_of(of: &ResourceType, object: &Value, options: &DeleteOptions) -> i64 {
         return 0;
     }
     let own = object::integer(object, &["spec", "terminationGracePeriodSeconds"]).unwrap_or(30);
-    let wished = options.grace_seconds.unwrap_or(own).max(0);
+    let requested = options.grace_seconds.unwrap_or(own).max(0);
     // A deletion that runs may be shortened, never prolonged.
     match object::integer(object, &["metadata", "deletionGracePeriodSeconds"]) {
-        Some(running) => running.min(wished),
-        None => wished,
+        Some(running) => running.min(requested),
+        None => requested,
     }
 }
 

@@ -85,8 +85,8 @@ impl ApiStore {
             }
             (_, None) => Err(not_found(&of, &target.name)),
             (_, Some(live)) if target.subresource == "scale" => {
-                let wished = patched(&scale_of(&of, &live)?, patch, &of)?;
-                self.scale(target, &of, &live, &wished, context)
+                let requested = patched(&scale_of(&of, &live)?, patch, &of)?;
+                self.scale(target, &of, &live, &requested, context)
             }
             (_, Some(live)) => {
                 let mut object = patched(&live, patch, &of)?;
@@ -168,7 +168,7 @@ impl ApiStore {
         if object == **live {
             return Ok(Written { object: live.clone(), created: false, warnings });
         }
-        if of.generation && wish_of(&object) != wish_of(live) {
+        if of.generation && requested_of(&object) != requested_of(live) {
             let generation = object::integer(live, &["metadata", "generation"]).unwrap_or(0) + 1;
             set(&mut object, &["metadata", "generation"], generation.into());
         }
@@ -460,10 +460,10 @@ fn restore(subresource: &str, of: &ResourceType, live: &Value, mut object: Value
 }
 
 /// What the generation counts: everything but metadata and status.
-fn wish_of(object: &Value) -> Value {
-    let mut wish = object.clone();
+fn requested_of(object: &Value) -> Value {
+    let mut requested = object.clone();
     for field in ["metadata", "status"] {
-        object::remove(&mut wish, &[field]);
+        object::remove(&mut requested, &[field]);
     }
-    wish
+    requested
 }
