@@ -1,9 +1,9 @@
 apiVersion: v2
 name: holdfast
-description: Redis Clusters that scale and update without losing a key, and fail over by themselves
+description: A Kubernetes operator for Redis Cluster with online scaling, rolling updates and automatic failover
 type: application
 version: 0.1.0
-# The tag of both images where no other is given.
+# The default tag of the operator and node images.
 appVersion: "0.1.0"
 kubeVersion: ">=1.31.0-0"
 keywords: [redis, redis-cluster, operator, cache, database]

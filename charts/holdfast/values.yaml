@@ -1,71 +1,73 @@
-# The operator's own image.
 image:
-  # Where the image lies, without a tag.
+  # Image repository of the operator, without a tag.
   repository: holdfast/operator
-  # Tag of the image; empty: the chart's appVersion.
+  # Image tag. Defaults to the chart's `appVersion`.
   tag: ""
-  # A digest (sha256:...) wins over the tag; empty: the tag decides.
+  # Image digest (`sha256:...`). Takes precedence over the tag.
   digest: ""
-  # IfNotPresent, Always or Never.
+  # Image pull policy: `IfNotPresent`, `Always` or `Never`.
   pullPolicy: IfNotPresent
 
-# The image that clusters run when their own spec.image names none.
 nodeImage:
-  # Where the image lies, without a tag.
+  # Image repository for clusters that do not set `spec.image.repository`, without a tag.
   repository: holdfast/node
-  # Tag of the image; empty: the chart's appVersion.
+  # Image tag for clusters that do not set `spec.image.tag`. Defaults to the chart's `appVersion`.
+  # Existing clusters keep their image until `kubectl holdfast restart`.
   tag: ""
 
-# Secrets with registry credentials for the operator's image, as [{name: ...}].
+# Image pull Secrets for the operator, as `[{name: ...}]`.
 imagePullSecrets: []
 
-# Number of operator pods. One leads by a Lease, the others stand by.
+# Number of operator pods. One is elected leader and the others stand by.
 replicas: 2
 
-# Whether the RedisClusters of all namespaces are kept, by one ClusterRole.
+# Manage RedisClusters in all namespaces, using a ClusterRole.
 clusterWide: false
 
-# Namespaces whose RedisClusters are kept, with a Role in each. Empty: the release's own namespace.
-# They must exist. Must be empty where clusterWide is true.
+# Existing namespaces in which to manage RedisClusters, using a Role in each. Defaults to the
+# release namespace. Must be empty if `clusterWide` is true.
 watchNamespaces: []
 
-# Whether the operator may read Node objects. With it the operator can prove that a
-# machine is dead and may then take over from a majority that is gone; without it such a cluster
-# waits for a person. Before Kubernetes 1.35 only Node objects tell the zones over which primaries
-# are spread. It takes a ClusterRole. true, false, or auto: where clusterWide is true.
+# Let the operator read Node objects, using a ClusterRole: `true`, `false`, or `auto` to follow
+# `clusterWide`. The operator can then confirm that a Kubernetes node is down and fail over when the
+# primaries have no majority. Without it, that case needs manual intervention. Before Kubernetes
+# 1.35 it is also required to spread primaries over zones.
 nodeAccess: auto
 
 crds:
-  # Whether the chart installs and upgrades the CustomResourceDefinition. It is never deleted with
-  # the release, since all clusters would go with it.
+  # Install and upgrade the CustomResourceDefinition. Uninstalling the release never deletes it,
+  # because that would delete all clusters.
   install: true
 
 serviceAccount:
-  # Whether the chart makes the ServiceAccount.
+  # Create the operator's ServiceAccount.
   create: true
-  # Its name; empty: the release's full name.
+  # Name of the ServiceAccount. Defaults to the release's full name. Required if `create` is false.
   name: ""
-  # Annotations of the ServiceAccount.
+  # Annotations for the ServiceAccount.
   annotations: {}
 
 leaderElection:
-  # Seconds without a renewal after which another operator pod may lead.
+  # Seconds after the last renewal until another operator pod may take the Lease.
   leaseDurationSeconds: 15
-  # Seconds without a success after which the leader stops by itself; below leaseDurationSeconds.
+  # Seconds without a successful renewal until the leader steps down. Must be less than
+  # `leaseDurationSeconds`.
   renewDeadlineSeconds: 10
-  # Seconds between two renewals, and between two looks of those that stand by.
+  # Seconds between attempts to renew or acquire the Lease. Must be less than
+  # `renewDeadlineSeconds`.
   retryPeriodSeconds: 2
 
 logging:
-  # A filter of the tracing crate: error, warn, info, debug, trace, or per target.
+  # Log level: `error`, `warn`, `info`, `debug`, `trace`, or a per-target filter such as
+  # `holdfast=debug,info`.
   level: info
-  # json or text.
+  # Log format: `json` or `text`.
   format: json
 
-# Further arguments of `holdfast run`.
+# Extra arguments for `holdfast run`.
 extraArgs: []
 
-# What the operator asks for and may use. A cluster of 250 shards takes it some 200 MiB.
+# CPU and memory of the operator. Managing a cluster of 250 shards takes about 200 MiB.
 resources:
   requests:
     cpu: 50m
@@ -75,54 +77,63 @@ resources:
     memory: 256Mi
 
 podDisruptionBudget:
-  # Keeps one operator pod while nodes are drained. Needs two replicas or more.
+  # Create a PodDisruptionBudget for the operator. Ignored with fewer than 2 `replicas`.
   enabled: true
 
 networkPolicy:
-  # Lets traffic to the operator reach only its metrics port. What it sends is not limited.
+  # Create a NetworkPolicy that limits the operator's ingress to its metrics port. Egress is not
+  # restricted.
   enabled: true
 
 metrics:
-  # Whether the chart makes a Service for the port of /metrics.
+  # Create a Service for the operator's `/metrics` endpoint.
   service: true
   serviceMonitor:
-    # Whether the chart makes a ServiceMonitor of the Prometheus operator.
+    # Create a Prometheus Operator ServiceMonitor for the operator. Requires `metrics.service`.
     enabled: false
-    # Seconds between two scrapes, with the unit.
+    # Scrape interval for the operator.
     interval: 30s
-    # Labels that a Prometheus may select the ServiceMonitor by.
+    # Labels for the ServiceMonitor, so that a Prometheus selects it.
     labels: {}
   podMonitor:
-    # Whether the chart makes a PodMonitor for the nodes of all clusters.
+    # Create a Prometheus Operator PodMonitor for the nodes of all clusters.
     enabled: false
-    # Seconds between two scrapes, with the unit.
+    # Scrape interval for the nodes.
     interval: 15s
-    # Labels that a Prometheus may select the PodMonitor by.
+    # Labels for the PodMonitor, so that a Prometheus selects it.
     labels: {}
   alerts:
-    # Whether the chart makes a PrometheusRule from files/alerts.yaml.
+    # Create a PrometheusRule with the alerts in `files/alerts.yaml`.
     enabled: false
-    # Labels that a Prometheus may select the PrometheusRule by.
+    # Labels for the PrometheusRule, so that a Prometheus selects it.
     labels: {}
   dashboard:
-    # Whether the chart makes a ConfigMap with the dashboard, for Grafana's sidecar.
+    # Create a ConfigMap with the dashboard for Grafana's sidecar.
     enabled: false
-    # Labels by which the sidecar finds it.
+    # Labels for the ConfigMap, so that the sidecar finds it.
     labels:
       grafana_dashboard: "1"
 
-# Labels and annotations of the operator's pods.
+# Extra labels for the operator's pods.
 podLabels: {}
+
+# Extra annotations for the operator's pods.
 podAnnotations: {}
 
-# Where the operator's pods may run.
+# Node selector for the operator's pods.
 nodeSelector: {}
+
+# Tolerations for the operator's pods.
 tolerations: []
+
+# Affinity for the operator's pods. Defaults to preferring different Kubernetes nodes.
 affinity: {}
 
-# Priority class of the operator's pods; empty: the default one.
+# PriorityClass of the operator's pods.
 priorityClassName: ""
 
-# Names that differ from the chart's.
+# Replaces the chart name in object names and labels.
 nameOverride: ""
+
+# Replaces the whole base name of the chart's objects.
 fullnameOverride: ""

@@ -1,4 +1,4 @@
-# Three shards with a replica each, in memory only: the smallest manifest for everyday use.
+# An in-memory cache: three shards with one replica each.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:

@@ -1,5 +1,5 @@
-# Keys on volumes: every write is in the append-only file within a second, and the volumes
-# outlive the object.
+# A persistent cluster. The append-only file is synced to disk every second, and the volumes are
+# kept when the RedisCluster is deleted.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:

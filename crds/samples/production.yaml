@@ -1,4 +1,4 @@
-# What a cluster that matters decides before it is made: volumes, memory, machines, who may connect.
+# A starting point for production: storage, memory limits, anti-affinity and restricted client access.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:

@@ -1,4 +1,4 @@
-# One shard with a replica: the operator promotes, since one primary cannot hold an election.
+# One shard with one replica. A single primary cannot hold an election, so the operator fails over.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:

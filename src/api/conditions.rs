@@ -6,41 +6,41 @@
 /// A condition's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConditionType {
-    /// The wish is met, and every pod's own view agrees.
+    /// The cluster matches the spec, and all nodes agree on its topology.
     Ready,
     /// Every slot is served.
     Available,
-    /// Something is being changed.
+    /// An operation is in progress.
     Progressing,
-    /// A shard lacks a replica that it shall have, or does not serve.
+    /// A shard has no serving primary, or too few replicas in sync.
     Degraded,
     /// Every slot has an owner.
     SlotsCovered,
-    /// All nodes know each other, and nobody else.
+    /// All nodes know each other and no other node.
     TopologyConverged,
-    /// Slots are on the move between shards that stay.
+    /// Slots are being migrated to even out the shards.
     Rebalancing,
-    /// Slots are on the move away from shards that go.
+    /// Shards are being drained and removed.
     Draining,
-    /// Pods of an outdated revision cannot be replaced.
+    /// A rolling update cannot continue.
     UpdateBlocked,
-    /// Replicas are not wished for.
+    /// The spec asks for no replicas.
     NoRedundancy,
-    /// Going on could lose data, so the operator does not.
+    /// Continuing could lose data, so the operator waits.
     DataLossRisk,
-    /// Enough primaries for the nodes to elect by themselves.
+    /// There are enough primaries for the nodes to hold elections.
     QuorumSize,
-    /// The operator was told to change nothing.
+    /// Reconciliation is paused.
     Paused,
-    /// A person wants nodes left as they are.
+    /// Some pods are fenced.
     Fenced,
-    /// Every node has taken over the configuration.
+    /// Every node has applied the configuration.
     ConfigApplied,
-    /// Every node has the users of `spec.auth.users`.
+    /// Every node has applied the users and passwords.
     CredentialsApplied,
-    /// The certificate is there and good; only with `spec.tls`.
+    /// The certificate exists and is valid; only with `spec.tls`.
     TLSReady,
-    /// Volumes are being made larger; only with `spec.storage`.
+    /// Volumes are being expanded; only with `spec.storage`.
     StorageResizing,
     /// The nodes have a `maxmemory` that keeps them within their memory limit.
     MemorySafe,

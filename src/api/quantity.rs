@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A value that may be written as a number or as a text. Kubernetes' own `IntOrString` has 32 bits,
 /// too few for bytes, and its API server takes 64.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(untagged, expecting = "expected a whole number or a text")]
+#[serde(untagged, expecting = "expected an integer or a string")]
 pub enum Amount {
     /// `4294967296`.
     Number(i64),

@@ -39,7 +39,8 @@ pub const RULES: &[Rule] = &[
     Rule {
         scope: Scope::Object,
         cel: "size(self.metadata.name) <= 40",
-        message: "a cluster's name has at most 40 characters, since pods and services are named after it",
+        message: "the name must be at most 40 characters long, because pod and Service names are \
+                  derived from it",
         field_path: None,
         path: "metadata.name",
         holds: |new, _| new.metadata.name.as_deref().unwrap_or_default().chars().count() <= 40,
@@ -48,7 +49,8 @@ pub const RULES: &[Rule] = &[
         // Only what is new has no status: an object that exists must stay open to edits.
         scope: Scope::Object,
         cel: "has(self.status) || self.metadata.name.matches('^[a-z][^.]*$')",
-        message: "a cluster's name begins with a letter and has no dots, since a Service is named after it",
+        message: "the name must start with a letter and contain no dots, because it is used as a \
+                  Service name",
         field_path: None,
         path: "metadata.name",
         holds: |new, _| {
@@ -61,7 +63,7 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "!has(self.persistence) || !has(self.persistence.mode) || \
               self.persistence.mode == 'none' || has(self.storage)",
-        message: "persistence needs storage",
+        message: "persistence requires spec.storage",
         field_path: Some(".persistence.mode"),
         path: "spec.persistence.mode",
         holds: |new, _| {
@@ -71,7 +73,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         scope: Scope::Spec,
         cel: "has(self.storage) == has(oldSelf.storage)",
-        message: "storage cannot be added to or removed from a cluster that exists",
+        message: "storage cannot be added or removed after creation",
         field_path: None,
         path: "spec.storage",
         holds: |new, old| {
@@ -89,7 +91,7 @@ pub const RULES: &[Rule] = &[
               sizes[0].compareTo(sizes[1]) >= 0 || \
               (has(oldSelf.status) && has(oldSelf.status.volumeSize) && \
               sizes[0].compareTo(quantity(oldSelf.status.volumeSize)) >= 0))",
-        message: "volumes can grow but not shrink",
+        message: "the volume size cannot be decreased",
         field_path: Some(".spec.storage.size"),
         path: "spec.storage.size",
         holds: |new, old| {
@@ -107,7 +109,7 @@ pub const RULES: &[Rule] = &[
               (has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) && \
               (!has(self.storage.storageClassName) || \
               self.storage.storageClassName == oldSelf.storage.storageClassName))",
-        message: "the StorageClass cannot be changed",
+        message: "storageClassName is immutable",
         field_path: Some(".storage.storageClassName"),
         path: "spec.storage.storageClassName",
         holds: |new, old| {
@@ -119,7 +121,8 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "!has(self.tls) || !has(self.tls.bus) || self.tls.bus || \
               (has(self.tls.plaintextPort) && self.tls.plaintextPort)",
-        message: "without tls.bus the nodes copy data in plain text, which needs tls.plaintextPort",
+        message: "tls.bus: false requires tls.plaintextPort: true, because replication is then \
+                  unencrypted",
         field_path: Some(".tls.bus"),
         path: "spec.tls.bus",
         holds: |new, _| new.spec.tls.as_ref().is_none_or(|tls| tls.bus || tls.plaintext_port),
@@ -128,8 +131,8 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "(has(self.tls) && (!has(self.tls.bus) || self.tls.bus)) == \
               (has(oldSelf.tls) && (!has(oldSelf.tls.bus) || oldSelf.tls.bus))",
-        message: "whether nodes speak TLS with each other (tls.bus) cannot be changed while the \
-                  cluster exists; tls with bus false and plaintextPort true can be added",
+        message: "TLS between nodes (tls.bus) cannot be turned on or off after creation; to add \
+                  TLS for clients only, set tls.bus to false and tls.plaintextPort to true",
         field_path: None,
         path: "spec.tls.bus",
         holds: |new, old| {
@@ -145,8 +148,8 @@ pub const RULES: &[Rule] = &[
               (!has(self.auth) || !has(self.auth.defaultUser) || \
               !has(self.auth.defaultUser.secretRef) || \
               self.auth.defaultUser.secretRef == oldSelf.auth.defaultUser.secretRef)",
-        message: "where the default user's password is cannot be changed while the cluster exists, since \
-                  nodes with both would not let each other in; change the password there",
+        message: "auth.defaultUser.secretRef is immutable; to rotate the password, change it in \
+                  the existing Secret",
         field_path: None,
         path: "spec.auth.defaultUser.secretRef",
         holds: |new, old| {
@@ -157,7 +160,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         scope: Scope::Spec,
         cel: "self.auth.defaultUser.disabled == oldSelf.auth.defaultUser.disabled",
-        message: "whether the default user is disabled cannot be changed while the cluster exists",
+        message: "auth.defaultUser.disabled is immutable",
         field_path: Some(".auth.defaultUser.disabled"),
         path: "spec.auth.defaultUser.disabled",
         holds: |new, old| {
@@ -169,7 +172,7 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "[self.auth.defaultUser].all(u, !(u.disabled && has(u.secretRef)) && \
               (!has(u.generate) || u.generate != (u.disabled || has(u.secretRef))))",
-        message: "the default user takes one of generate, secretRef and disabled",
+        message: "set exactly one of generate, secretRef and disabled",
         field_path: Some(".auth.defaultUser"),
         path: "spec.auth.defaultUser",
         holds: |new, _| {
@@ -181,7 +184,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         scope: Scope::Spec,
         cel: "!has(self.tls) || has(self.tls.secretName) != has(self.tls.issuerRef)",
-        message: "tls takes one of secretName and issuerRef",
+        message: "set exactly one of secretName and issuerRef",
         field_path: Some(".tls"),
         path: "spec.tls",
         holds: |new, _| {
@@ -194,7 +197,7 @@ pub const RULES: &[Rule] = &[
         cel: "has(self.networking.ipFamilies) == has(oldSelf.networking.ipFamilies) && \
               (!has(self.networking.ipFamilies) || \
               self.networking.ipFamilies == oldSelf.networking.ipFamilies)",
-        message: "the family of addresses cannot be changed while the cluster exists",
+        message: "ipFamilies is immutable",
         field_path: Some(".networking.ipFamilies"),
         path: "spec.networking.ipFamilies",
         holds: |new, old| {
@@ -206,7 +209,8 @@ pub const RULES: &[Rule] = &[
         cel: "!has(self.tls) || !self.tls.bus || \
               (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '') == \
               (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '')",
-        message: "with tls.bus the domain cannot be changed, since nodes check each other by name",
+        message: "clusterDomain is immutable with tls.bus, because nodes verify each other's \
+                  hostnames",
         field_path: Some(".networking.clusterDomain"),
         path: "spec.networking.clusterDomain",
         holds: |new, old| {
@@ -221,7 +225,8 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "self.persistence.mode != 'snapshot' || self.shards >= 3 || \
               self.replicasPerShard == 0",
-        message: "below three shards an old snapshot would overwrite newer replicas; take aof",
+        message: "snapshot mode with replicas requires at least 3 shards, or a restarted primary \
+                  could overwrite newer replicas; use aof",
         field_path: Some(".persistence.mode"),
         path: "spec.persistence.mode",
         holds: |RedisCluster { spec, .. }, _| {
@@ -234,7 +239,8 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "!has(self.scaleIn) || !has(self.scaleIn.maxStep) || self.scaleIn.maxStep == 0 || \
               oldSelf.shards - self.shards <= self.scaleIn.maxStep",
-        message: "more shards are removed at once than scaleIn.maxStep allows",
+        message: "this edit removes more shards than scaleIn.maxStep allows; scale in by smaller \
+                  steps",
         field_path: Some(".shards"),
         path: "spec.shards",
         holds: |new, old| {

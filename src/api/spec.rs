@@ -17,17 +17,19 @@ use super::status::RedisClusterStatus;
 
 mod access;
 mod networking;
+mod operations;
 mod pod_template;
 mod scheduling;
 mod storage;
 
 pub use access::*;
 pub use networking::*;
+pub use operations::*;
 pub use pod_template::*;
 pub use scheduling::*;
 pub use storage::*;
 
-/// What the cluster shall be. Only `shards` is required.
+/// The desired state of the cluster. Only `shards` is required.
 #[derive(CustomResource, Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[kube(
     group = "holdfast.dev",
@@ -40,111 +42,163 @@ pub use storage::*;
     namespaced,
     status = "RedisClusterStatus",
     derive = "PartialEq",
-    doc = "A Redis Cluster: its shards, their replicas, and how they are kept.",
+    doc = "A sharded, replicated Redis Cluster managed by the Holdfast operator.",
     scale(
         spec_replicas_path = ".spec.shards",
         status_replicas_path = ".status.shards",
         label_selector_path = ".status.selector"
     ),
-    printcolumn(name = "Status", type_ = "string", json_path = ".status.phase"),
-    printcolumn(name = "Shards", type_ = "string", json_path = ".status.shardsReady"),
-    printcolumn(name = "Nodes", type_ = "string", json_path = ".status.nodesReady"),
-    printcolumn(name = "Slots", type_ = "integer", json_path = ".status.slots.assigned"),
-    printcolumn(name = "Op", type_ = "string", json_path = ".status.operation.type"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Status",
+        type_ = "string",
+        json_path = ".status.phase",
+        description = "Summary of the cluster's state"
+    ),
+    printcolumn(
+        name = "Shards",
+        type_ = "string",
+        json_path = ".status.shardsReady",
+        description = "Ready and desired shards"
+    ),
+    printcolumn(
+        name = "Nodes",
+        type_ = "string",
+        json_path = ".status.nodesReady",
+        description = "Ready and desired nodes"
+    ),
+    printcolumn(
+        name = "Slots",
+        type_ = "integer",
+        json_path = ".status.slots.assigned",
+        description = "Assigned slots, out of 16384"
+    ),
+    printcolumn(
+        name = "Op",
+        type_ = "string",
+        json_path = ".status.operation.type",
+        description = "The operation in progress"
+    ),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp",
+        description = "Time since creation"
+    ),
     printcolumn(
         name = "Progress",
         type_ = "string",
         priority = 1,
-        json_path = ".status.operation.progress"
+        json_path = ".status.operation.progress",
+        description = "Progress of the operation"
     ),
-    printcolumn(name = "ETA", type_ = "string", priority = 1, json_path = ".status.operation.eta"),
-    printcolumn(name = "Version", type_ = "string", priority = 1, json_path = ".status.version"),
+    printcolumn(
+        name = "ETA",
+        type_ = "string",
+        priority = 1,
+        json_path = ".status.operation.eta",
+        description = "Estimated time remaining"
+    ),
+    printcolumn(
+        name = "Version",
+        type_ = "string",
+        priority = 1,
+        json_path = ".status.version",
+        description = "Version of the nodes"
+    ),
     printcolumn(
         name = "Step",
         type_ = "string",
         priority = 1,
-        json_path = ".status.operation.step"
+        json_path = ".status.operation.step",
+        description = "What the operator is doing or waiting for"
     )
 )]
 #[serde(rename_all = "camelCase")]
 pub struct RedisClusterSpec {
-    /// Number of shards, each with one primary; 1 to 250. Slots are spread evenly over them.
+    /// Number of shards, from 1 to 250. Each shard has one primary. A change migrates slots while
+    /// the cluster keeps serving.
     #[schemars(range(min = 1, max = 250))]
     pub shards: u16,
-    /// Replicas of each primary; 0 to 5. With 0 a lost pod without storage is lost data, and the
-    /// condition NoRedundancy says so. Default 1.
+    /// Number of replicas for each primary, from 0 to 5. With 0 and no storage, losing a pod loses
+    /// its data. Defaults to 1.
     #[serde(default = "one")]
     #[schemars(range(min = 0, max = 5))]
     pub replicas_per_shard: u8,
-    /// The node's image. Default: the one that the operator's chart names.
+    /// Container image of the nodes. A change triggers a rolling restart. Defaults to the
+    /// operator's node image (chart value `nodeImage`).
     #[serde(default)]
     pub image: Image,
-    /// CPU and memory of each pod, as in a container. Default: none.
+    /// CPU and memory of the node container. A change triggers a rolling restart.
     #[serde(default)]
     pub resources: Resources,
     /// The `maxmemory` of each node: a size such as `3Gi` or `512mb`, a percentage of
-    /// `resources.limits.memory` such as `60%`, or `auto` for 75% of it. At most 90% of the pods'
-    /// memory limit is used, and a value below what a node holds is held back. Default: 75% of the
-    /// pods' memory limit, also of one that a LimitRange sets; without a limit, unbounded.
+    /// `resources.limits.memory` such as `60%`, or `auto` for 75%. It is capped at 90% of the
+    /// memory limit. A value below a node's current usage is held back. Applied without a restart.
+    /// Defaults to 75% of the memory limit, including one set by a LimitRange, and to unlimited if
+    /// there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_memory: Option<Amount>,
-    /// A volume for each pod. Absent: the data lives and dies with the pod.
+    /// A PersistentVolumeClaim for each pod. Without it, a node's data is lost with its pod. Cannot
+    /// be added or removed after creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
-    /// What is written to the volume. Default: nothing.
+    /// How nodes persist their data to the volume. Off by default.
     #[serde(default)]
     pub persistence: Persistence,
-    /// Engine options by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. A
-    /// change reaches the nodes within some two minutes, without a restart; the condition
-    /// ConfigApplied tells when. For the few that a node reads only at its start, pods are replaced
-    /// one at a time (`status.config.pendingRestart`). Default: none.
+    /// Node directives by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. Most
+    /// take effect within 2 minutes without a restart; see the ConfigApplied condition. Directives
+    /// that are read only at startup trigger a rolling restart and are listed in
+    /// `status.config.pendingRestart`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub config: BTreeMap<String, Amount>,
-    /// Who may log in. Default: one user with a generated password.
+    /// Users and passwords. By default there is only the `default` user, with a generated password.
     #[serde(default)]
     pub auth: Auth,
-    /// Encryption by TLS. Absent: clients and nodes speak in plain text.
+    /// TLS for clients and between nodes. Without it, all traffic is unencrypted. A change triggers
+    /// a rolling restart, except for a change of issuer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
-    /// How the nodes are reached.
+    /// How clients reach the nodes.
     #[serde(default)]
     pub networking: Networking,
-    /// Where the pods may run.
+    /// Pod placement.
     #[serde(default)]
     pub scheduling: Scheduling,
-    /// What the pods have beside the node: labels, annotations, containers.
+    /// Extra labels, annotations and sidecar containers for the pods. A change triggers a rolling
+    /// restart.
     #[serde(default)]
     pub pod_template: PodTemplate,
-    /// How Prometheus finds the nodes.
+    /// Prometheus integration.
     #[serde(default)]
     pub monitoring: Monitoring,
-    /// Protection from voluntary disruptions such as `kubectl drain`.
+    /// Protection against voluntary disruptions such as `kubectl drain`.
     #[serde(default)]
     pub pod_disruption_budget: PodDisruptionBudgetSpec,
-    /// How pods of an outdated revision are replaced.
+    /// Rolling update settings.
     #[serde(default)]
     pub update: Update,
-    /// How slots are moved.
+    /// Slot migration settings.
     #[serde(default)]
     pub rebalance: Rebalance,
-    /// How failures are found and mended.
+    /// Failure detection and failover settings.
     #[serde(default)]
     pub failover: Failover,
-    /// Limits for the removal of shards.
+    /// Limits on removing shards.
     #[serde(default)]
     pub scale_in: ScaleIn,
-    /// What to do with slots when every copy of them is gone: `Block` keeps them unassigned until
-    /// somebody decides, `ReassignEmpty` hands them out empty. Default: `Block` with storage,
-    /// `ReassignEmpty` without.
+    /// What to do when every copy of some slots is lost. `Block` leaves the slots unserved until
+    /// you intervene. `ReassignEmpty` reassigns them without their data. Defaults to `Block` with
+    /// storage and `ReassignEmpty` without.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_loss_policy: Option<DataLossPolicy>,
-    /// `Protect` refuses to delete the pods when the object is deleted, until it is set back to
-    /// `Delete`. Default `Delete`. Volumes follow `storage.retention`.
+    /// What deleting the RedisCluster does. `Delete` removes its pods. `Protect` keeps the cluster
+    /// running, with the object terminating, until you set this to `Delete`. Volumes follow
+    /// `storage.retention`. Defaults to `Delete`.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// True: the operator changes nothing, it only reports. Default false.
+    /// Pauses reconciliation. The operator keeps updating the status but changes nothing and
+    /// repairs no failures. Defaults to false.
     #[serde(default)]
     pub paused: bool,
 }
@@ -153,26 +207,27 @@ fn one() -> u8 {
     1
 }
 
-/// The node's image, by its parts.
+/// The container image of the nodes.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Image {
-    /// Repository without tag, for example `registry.example/holdfast/node`. Default: the chart's.
+    /// Image repository without a tag, for example `registry.example/holdfast/node`. Defaults to
+    /// the chart value `nodeImage.repository`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub repository: Option<String>,
-    /// Tag. Default: the chart's.
+    /// Image tag. Defaults to the chart value `nodeImage.tag`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub tag: Option<String>,
-    /// Digest, `sha256:` and 64 hexadecimal digits; wins over the tag. Default: none.
+    /// Image digest: `sha256:` followed by 64 hexadecimal digits. Takes precedence over `tag`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^sha256:[0-9a-f]{64}$"))]
     pub digest: Option<String>,
-    /// `Always`, `IfNotPresent` or `Never`. Default `IfNotPresent`.
+    /// Image pull policy: `Always`, `IfNotPresent` or `Never`. Defaults to `IfNotPresent`.
     #[serde(default)]
     pub pull_policy: PullPolicy,
-    /// Names of Secrets of this namespace with credentials for the registry. Default: none.
+    /// Names of image pull Secrets in the cluster's namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
     pub pull_secrets: Vec<String>,
@@ -181,24 +236,24 @@ pub struct Image {
 /// When the kubelet pulls the image.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PullPolicy {
-    /// At each start.
+    /// At every container start.
     Always,
-    /// When the machine does not have it.
+    /// Only if the Kubernetes node does not have it.
     #[default]
     IfNotPresent,
-    /// Never: the image must be there.
+    /// Never; the image must already be present.
     Never,
 }
 
-/// CPU and memory of each pod.
+/// Compute resources of a container.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    /// What is reserved, for example `cpu: "1"`, `memory: 4Gi`. Default: none.
+    /// Resource requests, for example `cpu: "1"` and `memory: 4Gi`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub requests: BTreeMap<String, Amount>,
-    /// What may be used at most. Default: none.
+    /// Resource limits, for example `memory: 4Gi`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub limits: BTreeMap<String, Amount>,
@@ -207,11 +262,12 @@ pub struct Resources {
 /// A size in bytes: a Kubernetes quantity, or a number with a unit of redis.conf.
 const SIZE_PATTERN: &str = r"^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$";
 
-/// How Prometheus finds the nodes.
+/// Prometheus integration.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Monitoring {
-    /// A PodMonitor of the Prometheus operator for this cluster alone; the chart has one for all.
+    /// A Prometheus Operator PodMonitor for this cluster only. The chart can instead create one for
+    /// all clusters (`metrics.podMonitor`).
     #[serde(default)]
     pub pod_monitor: PodMonitor,
 }
@@ -220,22 +276,21 @@ pub struct Monitoring {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PodMonitor {
-    /// Whether there is one. It needs the Prometheus operator's resource definitions. Default
-    /// false.
+    /// Creates the PodMonitor. Requires the Prometheus Operator CRDs. Defaults to false.
     #[serde(default)]
     pub enabled: bool,
-    /// Labels by which a Prometheus selects it. Default: none.
+    /// Labels to add to the PodMonitor, so that a Prometheus selects it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub labels: BTreeMap<String, String>,
 }
 
-/// Protection from voluntary disruptions.
+/// Protection against voluntary disruptions.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PodDisruptionBudgetSpec {
-    /// A PodDisruptionBudget for each shard, so that an eviction takes at most one of its pods
-    /// (none where there is no replica). Default true.
+    /// Creates a PodDisruptionBudget for each shard that allows one eviction at a time. Shards
+    /// without replicas get none. Defaults to true.
     #[serde(default = "yes")]
     pub enabled: bool,
 }
@@ -250,197 +305,21 @@ fn yes() -> bool {
     true
 }
 
-/// How pods of an outdated revision are replaced.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct Update {
-    /// `Supervised`: replicas are replaced by themselves, but a primary hands over only when the
-    /// annotation `holdfast.dev/approve-update` names the revision of `status.targetRevision`.
-    /// Default `Unsupervised`.
-    #[serde(default)]
-    pub primary: PrimaryUpdate,
-    /// Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi` or
-    /// `4mb`; 0 to `1Gi`. Default 1048576.
-    #[serde(default = "one_mebibyte")]
-    #[schemars(extend("pattern" = SIZE_PATTERN))]
-    pub max_lag_bytes: Amount,
-    /// Shards of which a pod is replaced at the same time; 1 to 250. Primaries hand over one after
-    /// the other in any case. Default 1.
-    #[serde(default = "one")]
-    #[schemars(range(min = 1, max = 250))]
-    pub max_parallel_shards: u8,
-    /// A primary without a replica: `Block` leaves it as it is, `Proceed` restarts it. Default
-    /// `Block`.
-    #[serde(default)]
-    pub no_replica: NoReplica,
-}
-
-impl Default for Update {
-    fn default() -> Self {
-        Self {
-            primary: PrimaryUpdate::Unsupervised,
-            max_lag_bytes: one_mebibyte(),
-            max_parallel_shards: one(),
-            no_replica: NoReplica::Block,
-        }
-    }
-}
-
-fn one_mebibyte() -> Amount {
-    Amount::Number(1 << 20)
-}
-
-/// Who decides that a primary hands over for an update.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum PrimaryUpdate {
-    /// The operator, once its replicas are replaced and in sync.
-    #[default]
-    Unsupervised,
-    /// A person.
-    Supervised,
-}
-
-/// What an update does with a primary that has no replica.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum NoReplica {
-    /// Leave it as it is and say so in the condition UpdateBlocked.
-    #[default]
-    Block,
-    /// Restart it: its shard is down meanwhile, and without storage its keys are gone.
-    Proceed,
-}
-
-/// How slots are moved.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct Rebalance {
-    /// `Slots`: every shard gets an even share of the slots. `Manual`: slots leave shards that are
-    /// removed, and otherwise move only when `kubectl holdfast rebalance` asks for it. Default
-    /// `Slots`.
-    #[serde(default)]
-    pub policy: RebalancePolicy,
-    /// How far a shard may be from an even share, in percent of it, without slots being moved; 0
-    /// to 50. A shard without any slots always gets some. Default 0.
-    #[serde(default)]
-    #[schemars(range(min = 0, max = 50))]
-    pub tolerance_percent: u8,
-    /// Most moves of slots that run at once, each from another source; 1 to 16. Default 2.
-    #[serde(default = "two")]
-    #[schemars(range(min = 1, max = 16))]
-    pub max_concurrent: u8,
-    /// Bytes that a node may give away in a second, for example `50Mi`. A change reaches the nodes
-    /// within some two minutes, without a restart. Default: as many as the other side takes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("pattern" = SIZE_PATTERN))]
-    pub bandwidth_per_second: Option<Amount>,
-}
-
-impl Default for Rebalance {
-    fn default() -> Self {
-        Self {
-            policy: RebalancePolicy::Slots,
-            tolerance_percent: 0,
-            max_concurrent: two(),
-            bandwidth_per_second: None,
-        }
-    }
-}
-
-/// When slots move between shards that stay.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum RebalancePolicy {
-    /// Whenever their shares are uneven.
-    #[default]
-    Slots,
-    /// When a person asks for it.
-    Manual,
-}
-
-fn two() -> u8 {
-    2
-}
-
-/// How failures are found and mended.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct Failover {
-    /// Milliseconds of silence after which the nodes suspect any node, and give a link up; 500 to
-    /// 120000. A primary is suspected much sooner, after the engine option `holdfast-silence-ms`
-    /// (600): raise that one to make failovers wait. Default 5000.
-    #[serde(default = "five_thousand")]
-    #[schemars(range(min = 500, max = 120_000))]
-    pub node_timeout_ms: u32,
-    /// When the majority of the primaries is gone, or there are fewer than three: `Auto` promotes
-    /// a replica as soon as its primary is proven dead, `Manual` waits for a person. Default
-    /// `Auto`.
-    #[serde(default)]
-    pub quorum_loss: QuorumLoss,
-    /// When a Kubernetes node (a zone, where pods run in three) has half of the primaries or more,
-    /// as after a failover: `Auto` hands some of them over to replicas elsewhere, without losing a
-    /// write, so that its loss never takes the majority along; `Never` leaves them. Default `Auto`.
-    #[serde(default)]
-    pub failback: Failback,
-}
-
-impl Default for Failover {
-    fn default() -> Self {
-        Self {
-            node_timeout_ms: five_thousand(),
-            quorum_loss: QuorumLoss::Auto,
-            failback: Failback::Auto,
-        }
-    }
-}
-
-/// Whether primaries are spread over machines again after a failover.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Failback {
-    /// By the operator.
-    #[default]
-    Auto,
-    /// Not at all.
-    Never,
-}
-
-fn five_thousand() -> u32 {
-    5000
-}
-
-/// Who promotes a replica when the nodes cannot elect one.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum QuorumLoss {
-    /// The operator, with a proof of death.
-    #[default]
-    Auto,
-    /// A person.
-    Manual,
-}
-
-/// Limits for the removal of shards.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct ScaleIn {
-    /// Most shards that one edit may remove; 0 means no limit. Default 0.
-    #[serde(default)]
-    #[schemars(range(min = 0, max = 250))]
-    pub max_step: u16,
-}
-
-/// What to do with slots when every copy of them is gone: `Block` keeps them unassigned until
-/// somebody decides, `ReassignEmpty` hands them out empty. Default: `Block` with storage,
-/// `ReassignEmpty` without.
+/// What to do when every copy of some slots is lost. `Block` leaves the slots unserved until you
+/// intervene. `ReassignEmpty` reassigns them without their data. Defaults to `Block` with storage
+/// and `ReassignEmpty` without.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataLossPolicy {
-    /// Leave them unassigned.
+    /// Leave them unserved.
     Block,
-    /// Hand them out empty.
+    /// Reassign them without their data.
     ReassignEmpty,
 }
 
-/// What the deletion of the object does.
+/// What deleting the object does.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DeletionPolicy {
-    /// The pods go with the object.
+    /// The pods are deleted with the object.
     #[default]
     Delete,
     /// The object stays, terminating, until the policy is set to `Delete`.

@@ -9,95 +9,97 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the operator reports.
+/// The observed state of the cluster.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RedisClusterStatus {
-    /// The generation of the object that this status speaks of.
+    /// The `metadata.generation` that this status describes.
     pub observed_generation: i64,
-    /// One word for people: Creating, Ready, Scaling, Updating, Healing, Degraded, Blocked,
-    /// Paused, Deleting or Invalid.
+    /// Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
+    /// Blocked, Paused, Deleting or Invalid. Scripts should use `conditions`.
     pub phase: String,
-    /// Shards that exist.
+    /// Number of existing shards.
     pub shards: i32,
-    /// Shards with a primary that serves.
+    /// Number of shards with a serving primary.
     pub ready_shards: i32,
-    /// Shards ready and wished, as `3/3`.
+    /// Ready and desired shards, for example `3/3`.
     pub shards_ready: String,
-    /// Pods that exist.
+    /// Number of existing pods.
     pub nodes: i32,
-    /// Nodes that answer, have joined and are in sync.
+    /// Number of nodes that respond, have joined the cluster and are in sync.
     pub ready_nodes: i32,
-    /// Nodes ready and wished, as `6/6`.
+    /// Ready and desired nodes, for example `6/6`.
     pub nodes_ready: String,
-    /// Label selector that matches the primaries' pods, for a HorizontalPodAutoscaler.
+    /// Label selector for the primaries' pods, used by a HorizontalPodAutoscaler.
     pub selector: String,
-    /// Identity of the cluster, 40 hexadecimal digits: nodes of two clusters never join.
+    /// Cluster ID, 40 hexadecimal digits. Nodes with different cluster IDs never join.
     pub cluster_id: String,
-    /// True once all slots had an owner: from then on a slot without one is a loss, not a
-    /// beginning.
+    /// True once all slots have been assigned. From then on, a slot without an owner counts as
+    /// lost.
     pub formed: bool,
-    /// Version of the operator's templates that this cluster's pods are made by.
+    /// Version of the operator's pod template that this cluster uses.
     pub template_version: i32,
-    /// Image of the nodes where `spec.image` leaves it open: that of the operator which made them
-    /// or last restarted them. A newer operator replaces no pod by itself; `kubectl holdfast
-    /// restart` takes its image.
+    /// The default node image, pinned when the cluster was created or last restarted. It supplies
+    /// whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
+    /// restart` does.
     #[schemars(length(max = 512))]
     pub node_image: String,
-    /// The image that the next restart takes; absent while that is the same one.
+    /// The image that the next `kubectl holdfast restart` will roll out. Absent if it is the
+    /// current one.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 512))]
     pub newer_node_image: String,
-    /// Stands for the value of the annotation `holdfast.dev/restart` for which `nodeImage` was
-    /// taken.
+    /// Hash of the `holdfast.dev/restart` annotation at the time `nodeImage` was pinned.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 16))]
     pub restart: String,
-    /// Version of the nodes' program; several, apart by commas, while they differ.
+    /// Version of the nodes. A comma-separated list while they differ.
     pub version: String,
-    /// Highest epoch of the cluster.
+    /// Highest `currentEpoch` reported by any node.
     pub current_epoch: i64,
-    /// Revision that every pod has; empty while they differ.
+    /// Revision of all pods. Empty while they differ.
     pub current_revision: String,
-    /// Revision that every pod shall have.
+    /// Desired revision of the pods.
     pub target_revision: String,
-    /// Slots by what they are.
+    /// Slot counts.
     pub slots: SlotCounts,
-    /// Each shard; at most the first hundred.
+    /// Status of each shard, up to the first 100.
     #[schemars(length(max = 100))]
     pub shard_status: Vec<ShardStatus>,
-    /// What the operator is at.
+    /// The operation in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
-    /// Where clients connect to.
+    /// Connection details for clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
-    /// The size that the volumes have asked for, the largest of them; absent without
+    /// Largest size requested by the cluster's PersistentVolumeClaims. Absent without
     /// `spec.storage`.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 64))]
     pub volume_size: String,
-    /// The certificate that nodes show; absent without `spec.tls`.
+    /// The certificate that the nodes present, or the first to expire if they differ. Absent
+    /// without `spec.tls`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateStatus>,
-    /// The users of `spec.auth.users`.
+    /// Status of each user in `spec.auth.users`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub users: Vec<UserStatus>,
-    /// What of `spec.config` is not in force; absent when nothing waits or was refused.
+    /// Directives in `spec.config` that are not in effect. Absent if none is pending or rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<ConfigStatus>,
-    /// Times that a shard came back with fewer keys than it had; absent while there was none.
+    /// Incidents in which a shard came back with fewer keys than it had. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_losses: Option<Incidents>,
-    /// Times that a container was OOM-killed; absent while there was none.
+    /// Incidents in which a container was OOM-killed. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oom_kills: Option<Incidents>,
-    /// The process that last served each shard. The next one is compared with it to detect a loss.
+    /// The process that last served each shard. The operator compares the next one with it to
+    /// detect data loss.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub last_served: Vec<LastServed>,
-    /// Conditions with documented reasons; see docs/conditions.md.
+    /// Standard Kubernetes conditions. docs/reference/conditions.md lists the types and reasons.
     #[schemars(length(max = 32))]
     #[schemars(extend(
         "x-kubernetes-list-type" = "map",
@@ -106,18 +108,18 @@ pub struct RedisClusterStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// The values of a status that are read back: they must outlive an observation.
+/// The status values that the operator reads back, because they must outlive an observation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Carried {
-    /// Identity of the cluster; `None` until one was decided.
+    /// Cluster ID; `None` until one is chosen.
     pub cluster_id: Option<String>,
-    /// Version of the templates; `None` until pods were made.
+    /// Version of the pod template; `None` until pods are created.
     pub template_version: Option<u32>,
-    /// The nodes' image where the wish leaves it open; `None` until pods were made.
+    /// The default node image; `None` until pods are created.
     pub node_image: Option<String>,
-    /// The wish for a restart that this image was taken for.
+    /// The restart request for which this image was pinned.
     pub restart: String,
-    /// All slots had an owner once.
+    /// All slots have been assigned at least once.
     pub formed: bool,
 }
 
@@ -139,9 +141,9 @@ impl Carried {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Incidents {
-    /// How many there were in the life of the cluster.
+    /// Total number since the cluster was created.
     pub total: i64,
-    /// The last eight, oldest first.
+    /// The last eight incidents, oldest first.
     #[schemars(length(max = 8))]
     pub recent: Vec<Incident>,
 }
@@ -152,7 +154,7 @@ pub struct Incidents {
 pub struct Incident {
     /// When it happened or was detected, in RFC 3339 format.
     pub at: String,
-    /// The id of the killed container, or the boot id of the process that serves after the loss.
+    /// ID of the killed container, or boot ID of the process that took over after the loss.
     pub id: String,
     /// What happened.
     pub message: String,
@@ -162,13 +164,13 @@ pub struct Incident {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct LastServed {
-    /// Number of the shard.
+    /// Shard index.
     pub shard: i32,
-    /// The random id of the process, which is new at each start.
+    /// Random ID of the process, regenerated at each start.
     pub boot_id: String,
-    /// Its replication offset; a change alone is not written.
+    /// Replication offset. A change in this field alone does not update the status.
     pub offset: i64,
-    /// Its number of keys; small changes are not written.
+    /// Number of keys. Small changes do not update the status.
     pub keys: i64,
 }
 
@@ -183,15 +185,15 @@ impl LastServed {
     }
 }
 
-/// Slots by what they are.
+/// Slot counts.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SlotCounts {
-    /// Slots with an owner, of 16384.
+    /// Slots that have an owner, out of 16384.
     pub assigned: i32,
-    /// Slots whose owner answers and serves.
+    /// Slots whose owner responds and is serving.
     pub ok: i32,
-    /// Slots in a running migration.
+    /// Slots that are being migrated.
     pub migrating: i32,
 }
 
@@ -199,26 +201,26 @@ pub struct SlotCounts {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardStatus {
-    /// Number of the shard, from 0.
+    /// Shard index, starting at 0.
     pub id: i32,
-    /// Pod of the primary; empty when there is none.
+    /// Pod name of the primary. Empty if there is none.
     pub primary: String,
-    /// Node id of the primary; empty when there is none.
+    /// Node ID of the primary. Empty if there is none.
     pub primary_node_id: String,
-    /// The replicas.
+    /// The shard's replicas.
     #[schemars(length(max = 8))]
     pub replicas: Vec<ReplicaStatus>,
-    /// Slots as text, for example `0-5460`.
+    /// Slot ranges that the shard owns, for example `0-5460`.
     pub slot_ranges: String,
-    /// Number of slots.
+    /// Number of slots that the shard owns.
     pub slot_count: i32,
-    /// Keys of the primary.
+    /// Number of keys on the primary. Small changes do not update the status.
     pub keys: i64,
-    /// Bytes of memory that the primary's data set uses.
+    /// Memory used by the primary's data set, in bytes. Small changes do not update the status.
     pub used_bytes: i64,
     /// Revision of the primary's pod.
     pub revision: String,
-    /// One word: Ok, NoReplica, Syncing, Failing, Draining, Joining or Down.
+    /// Health of the shard: Ok, NoReplica, Syncing, Draining, Joining or Down.
     pub health: String,
 }
 
@@ -226,102 +228,101 @@ pub struct ShardStatus {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReplicaStatus {
-    /// Its pod.
+    /// Pod name.
     pub pod: String,
-    /// Its node id.
+    /// Node ID.
     pub node_id: String,
     /// True when the link to the primary is up and the full sync is complete.
     pub synced: bool,
-    /// Bytes that it is behind its primary; small changes are not written.
+    /// Replication lag in bytes. Small changes do not update the status.
     pub lag_bytes: i64,
-    /// Zone of its machine; absent where that is not known.
+    /// Zone of the pod's Kubernetes node. Absent if unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub zone: String,
 }
 
-/// What the operator is at.
+/// The operation in progress.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Operation {
-    /// One word: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover
+    /// Kind of operation: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover
     /// or Repair.
     #[serde(rename = "type")]
     pub kind: String,
-    /// What is being done or waited for, in a sentence.
+    /// What the operator is doing or waiting for.
     pub step: String,
-    /// When it began, as RFC 3339 writes it.
+    /// Start time, in RFC 3339 format.
     pub started_at: String,
-    /// How far the whole of it is, by slots moved or pods replaced; absent where it is not known.
+    /// Progress in percent, by slots moved or pods replaced. Absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress_percent: Option<i32>,
-    /// The same for people, as `42%`.
+    /// Progress for display, for example `42%`.
     pub progress: String,
-    /// Slots that it moves in all.
+    /// Total number of slots to move.
     pub slots_total: i32,
-    /// Bytes of memory that it moves in all, estimated by the shards' bytes a slot.
+    /// Estimated total bytes to move, based on each shard's average memory per slot.
     pub bytes_total: i64,
-    /// The part of these that has moved.
+    /// Estimated bytes moved so far.
     pub bytes_moved: i64,
-    /// Seconds until all slots have moved or all pods are replaced, at the pace so far; absent
-    /// where it is not known.
+    /// Estimated seconds remaining at the average rate so far. Absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eta_seconds: Option<i64>,
-    /// The same for people, as `40s` or `3m`.
+    /// Estimated time remaining for display, for example `40s` or `3m`.
     pub eta: String,
-    /// Why the last attempt failed; empty when it did not.
+    /// Error from the last attempt. Empty if it succeeded.
     pub last_error: String,
 }
 
-/// Where clients connect to.
+/// Connection details for clients.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Endpoints {
-    /// Name and port of the client Service.
+    /// Host and port of the client Service.
     pub service: String,
-    /// Name and port of the client Service for TLS; empty without `spec.tls`.
+    /// Host and TLS port of the client Service. Absent without `spec.tls`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub tls: String,
-    /// Where clients from outside may begin, as `host:port`: some of the nodes, which tell of all
-    /// others. Absent without `spec.networking.external`.
+    /// Up to three seed addresses for external clients, as `host:port`. Absent without
+    /// `spec.networking.external`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 3), inner(length(max = 300)))]
     pub external: Vec<String>,
-    /// Secret with the default user's password; empty where that user is disabled.
+    /// Name of the Secret with the `default` user's password. Empty if that user is disabled.
     pub password_secret: String,
-    /// The key in it.
+    /// Key of the password in that Secret.
     pub password_key: String,
 }
 
-/// The certificate that nodes show; while they show several, the one that expires first.
+/// The certificate that the nodes present, or the first to expire if they differ.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateStatus {
-    /// Secret that it comes from.
+    /// Name of the Secret that holds the certificate.
     pub secret: String,
-    /// Its serial number, in hexadecimal digits.
+    /// Serial number, in hexadecimal.
     pub serial: String,
-    /// When it expires, as RFC 3339 writes it.
+    /// Expiry time, in RFC 3339 format.
     pub not_after: String,
 }
 
-/// A user beside `default`.
+/// An additional ACL user.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UserStatus {
-    /// Its name.
+    /// User name.
     pub name: String,
-    /// Revision of the users, once every node has the wished one; empty until then.
+    /// Revision of the user list, once every node has applied it. Empty until then.
     pub applied_revision: String,
 }
 
-/// Engine options that are not in force.
+/// Directives that are not in effect.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ConfigStatus {
-    /// Those that wait for pods to be replaced.
+    /// Directives that take effect when the rolling restart completes.
     #[schemars(length(max = 64))]
     pub pending_restart: Vec<String>,
-    /// Those that the operator or a node refuses, each with the reason.
+    /// Directives that the operator or a node rejected, each with the reason.
     #[schemars(length(max = 64))]
     pub rejected: Vec<String>,
 }

@@ -1,5 +1,5 @@
-# Alerts for Prometheus. The chart puts them into a PrometheusRule (metrics.alerts.enabled); without
-# the Prometheus operator, give this file to Prometheus as it is. Each has a test in tests/operator/alerts.
+# Prometheus alerting rules. With metrics.alerts.enabled the chart wraps them in a PrometheusRule.
+# Without the Prometheus Operator, load this file directly. Tests are in tests/operator/alerts.
 groups:
   - name: holdfast
     rules:
@@ -8,73 +8,73 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No Holdfast operator leads.
-          description: Clusters go on serving, but nothing is mended or changed. Look at the operator's pods and their logs.
+          summary: No Holdfast operator is the leader.
+          description: Clusters keep serving, but the operator applies no changes and repairs no failures. Check the operator's pods and logs.
       - alert: HoldfastClusterUnavailable
         expr: holdfast_condition{condition="Available"} == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "Some slots of {{ $labels.namespace }}/{{ $labels.name }} are not served."
-          description: "kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }} names the shard and what is waited for; docs/failure-modes.md tells what to do."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }} to see which shard is down and why. See docs/troubleshooting.md."
       - alert: HoldfastDataLossRisk
         expr: holdfast_condition{condition="DataLossRisk"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.name }} could lose data and needs a person."
-          description: The condition's message says what to do.
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} is at risk of losing data and needs intervention."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The DataLossRisk condition gives the cause and the remedy."
       - alert: HoldfastSlotsLost
         expr: increase(holdfast_slots_lost_total[30m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.name }} has handed out slots empty."
-          description: Every copy of their keys was gone, and dataLossPolicy is ReassignEmpty.
+          summary: "Slots of {{ $labels.namespace }}/{{ $labels.name }} were reassigned without their data."
+          description: Every copy of their keys was lost, and spec.dataLossPolicy is ReassignEmpty.
       - alert: HoldfastDataLost
         expr: holdfast_condition{condition="DataLost"} == 1
         labels: {severity: critical}
         annotations:
           summary: "A shard of {{ $labels.namespace }}/{{ $labels.name }} came back with fewer keys than it had."
-          description: The condition's message names the shard, and the command that acknowledges the loss.
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The DataLost condition names the shard and the command that acknowledges the loss."
       - alert: HoldfastContainerOOMKilled
         expr: holdfast_condition{condition="OOMKilled"} == 1
         labels: {severity: warning}
         annotations:
           summary: "A container of {{ $labels.namespace }}/{{ $labels.name }} was OOM-killed."
-          description: The condition's message names the pod, and the command that acknowledges the kill.
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The OOMKilled condition names the pod and the command that acknowledges the kill."
       - alert: HoldfastMemoryUnsafe
         expr: holdfast_condition{condition="MemorySafe"} == 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The memory settings of {{ $labels.namespace }}/{{ $labels.name }} are unbounded or not applied."
-          description: The condition's message names the field to change.
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The MemorySafe condition names the field to change."
       - alert: HoldfastClusterDegraded
         expr: holdfast_condition{condition="Degraded"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A shard of {{ $labels.namespace }}/{{ $labels.name }} lacks its primary or a replica."
-          description: The next failure may take a shard. Pods that cannot be scheduled are the usual reason.
+          summary: "A shard of {{ $labels.namespace }}/{{ $labels.name }} is missing its primary or a replica."
+          description: Another failure could take the shard down. Check for pods that cannot be scheduled.
       - alert: HoldfastUpdateBlocked
         expr: holdfast_condition{condition="UpdateBlocked"} == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "An update of {{ $labels.namespace }}/{{ $labels.name }} waits for a person."
-          description: The condition's message says for what.
+          summary: "A rolling update of {{ $labels.namespace }}/{{ $labels.name }} is blocked."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The UpdateBlocked condition gives the cause and the remedy."
       - alert: HoldfastNotAsWished
         expr: holdfast_condition{condition="Ready"} == 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.name }} has not been as wished for an hour."
-          description: The condition Ready names the first difference.
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} has not been Ready for an hour."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The Ready condition says how the cluster differs from its spec."
       - alert: HoldfastCertificateExpires
         expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.namespace }}/{{ $labels.name }} expires within a week."
-          description: A new one in the same Secret is taken over without a restart.
+          summary: "The certificate of {{ $labels.namespace }}/{{ $labels.name }} expires within 7 days."
+          description: Renew the certificate in the same Secret. The nodes load it without a restart.
       - alert: HoldfastMemoryNearlyFull
         # A cache that evicts is full by design.
         expr: >-
@@ -83,8 +83,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} uses more than 90 % of maxmemory."
-          description: Writes will be refused or keys evicted, as maxmemory-policy says. More shards or more memory help.
+          summary: "{{ $labels.pod }} uses more than 90% of maxmemory."
+          description: At the limit the node rejects writes or evicts keys, depending on maxmemory-policy. Add shards or memory.
       - alert: HoldfastVolumeNearlyFull
         # Nodes without persistence report 0 rewrite bytes. During a rewrite its own temporary file
         # takes space, hence the 15 minutes.
@@ -96,31 +96,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The volume of {{ $labels.pod }} has only {{ $value | humanize1024 }}B left."
-          description: Less than 15 % is free, or less than the next snapshot needs. A full volume stops writes. Increase spec.storage.size.
+          description: Less than 15% is free, or less than the next snapshot needs. A full volume stops writes. Increase spec.storage.size.
       - alert: HoldfastDiskRefusesWrites
         expr: holdfast_disk_writes_refused == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.pod }} refuses writes because of its disk."
-          description: Writers get MISCONF; reads still work. The pod's /readyz and its log name the error. If the volume is full, increase spec.storage.size.
+          summary: "{{ $labels.pod }} rejects writes because of a disk error."
+          description: Writes fail with MISCONF; reads still work. The pod's /readyz and its log show the error. If the volume is full, increase spec.storage.size.
       - alert: HoldfastDiskFault
         expr: holdfast_disk_fault == 1 unless holdfast_disk_writes_refused == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} cannot write a snapshot, an append-only base or nodes.conf."
-          description: Its files fall behind or keep growing, or it cannot vote in a failover. The pod's /readyz and its log name the error.
+          summary: "{{ $labels.pod }} cannot write a snapshot, an append-only base file or nodes.conf."
+          description: Its files become stale or keep growing, or it cannot vote in a failover. The pod's /readyz and its log show the error.
       - alert: HoldfastReplicaWithoutPrimary
         expr: redis_master_link_up{holdfast_dev_cluster!=""} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} has had no link to its primary for five minutes."
-          description: It falls behind and cannot take over without a loss.
+          summary: "{{ $labels.pod }} has been disconnected from its primary for 5 minutes."
+          description: The replica is falling behind, and promoting it would lose writes. Check its log and the network path to the primary.
       - alert: HoldfastRefusesConnections
         expr: increase(redis_rejected_connections_total{holdfast_dev_cluster!=""}[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} refuses clients above maxclients."
-          description: Clients that open a connection for each request are the usual reason.
+          summary: "{{ $labels.pod }} rejects connections because maxclients is reached."
+          description: Check for clients that open a connection per request, or raise maxclients in spec.config.

@@ -3,7 +3,7 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Name of everything that the chart makes: the release's, with the chart's where it is missing. */}}
+{{/* Base name of the chart's objects: the release name, plus the chart name unless it contains it. */}}
 {{- define "holdfast.fullname" -}}
 {{- $name := include "holdfast.name" . -}}
 {{- if .Values.fullnameOverride -}}
@@ -15,7 +15,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* What selects the operator's pods. Not the labels of the clusters' own pods. */}}
+{{/* Selector for the operator's pods. It must not match the clusters' pods. */}}
 {{- define "holdfast.selector" -}}
 app.kubernetes.io/name: {{ include "holdfast.name" . }}-operator
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -35,7 +35,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if .Values.serviceAccount.create -}}
 {{- default (include "holdfast.fullname" .) .Values.serviceAccount.name -}}
 {{- else -}}
-{{- required "serviceAccount.name is needed when serviceAccount.create is false" .Values.serviceAccount.name -}}
+{{- required "serviceAccount.name is required when serviceAccount.create is false" .Values.serviceAccount.name -}}
 {{- end -}}
 {{- end -}}
 
@@ -53,7 +53,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- printf "%s:%s" .Values.nodeImage.repository (default .Chart.AppVersion .Values.nodeImage.tag) -}}
 {{- end -}}
 
-{{/* What the operator may do in a namespace that it watches. No list of Secrets, no exec, no pods made. */}}
+{{/* The operator's permissions in a watched namespace. It cannot list Secrets, exec, or create pods. */}}
 {{- define "holdfast.rules" -}}
 - apiGroups: [holdfast.dev]
   resources: [redisclusters]
@@ -61,7 +61,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [holdfast.dev]
   resources: [redisclusters/status]
   verbs: [patch]
-# Owner references that block deletion need this where the admission plugin checks them.
+# Required to set blockOwnerDeletion when OwnerReferencesPermissionEnforcement is enabled.
 - apiGroups: [holdfast.dev]
   resources: [redisclusters/finalizers]
   verbs: [update]
@@ -71,7 +71,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [""]
   resources: [services, configmaps, serviceaccounts]
   verbs: [list, watch, create, patch]
-# Those for clients from outside go with their pods.
+# The per-pod external Services are deleted with their pods.
 - apiGroups: [""]
   resources: [services]
   verbs: [delete]
@@ -81,14 +81,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [list, watch, create, patch, delete]
-# Pods are made by StatefulSets. A pod is deleted to replace it; the role is written as a label.
+# StatefulSets create the pods. The operator deletes a pod to replace it, and labels it with its role.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch, patch, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list, watch, patch, delete]
-# Read by name, never listed; the one with the users is written anew when they change.
+# Read by name, never listed; the users Secret is updated when the users change.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
@@ -99,7 +99,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [monitoring.coreos.com]
   resources: [podmonitors]
   verbs: [get, create, patch, delete]
-# Listed only for a stuck pod, claim or StatefulSet, to pass Kubernetes' reason on.
+# Listed only for a stuck pod, claim or StatefulSet, to report the cause in the status.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [list, create, patch]

@@ -3,12 +3,12 @@
 {{- ternary .Values.clusterWide .Values.nodeAccess (eq (toString .Values.nodeAccess) "auto") -}}
 {{- end -}}
 
-{{/* The one check of checkov that is skipped; see docs/security.md. */}}
+{{/* The only checkov check that is skipped; see docs/security.md. */}}
 {{- define "holdfast.needsToken" -}}
 checkov.io/skip1: CKV_K8S_38=an operator works through the API server
 {{- end -}}
 
-{{/* What the operator's pods and the chart's test have in common: arguments, pod, container. */}}
+{{/* Arguments, pod spec and container spec shared by the Deployment and the chart's test. */}}
 {{- define "holdfast.args" -}}
 {{- if .Values.clusterWide }}
 - --all-namespaces

@@ -1,5 +1,5 @@
 {{- if .Values.crds.install }}
-{{- /* A template and not the folder crds/, which helm never upgrades. */}}
+{{- /* This is a template because Helm never upgrades files in crds/. */}}
 {{- $crd := .Files.Get "files/redisclusters.yaml" | fromYaml }}
 {{- $_ := set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
 {{- $_ := set $crd.metadata "labels" (include "holdfast.labels" . | fromYaml) }}

@@ -16,7 +16,7 @@ spec:
     metadata:
       labels:
         {{- include "holdfast.labels" . | nindent 8 }}
-        {{- /* By its component the nodes' NetworkPolicies know the operator. */}}
+        {{- /* The clusters' NetworkPolicies select the operator by its component label. */}}
         {{- with omit (.Values.podLabels | default dict) "app.kubernetes.io/component" }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -17,7 +17,7 @@ spec:
 {{- end }}
 {{- if .Values.metrics.serviceMonitor.enabled }}
 {{- if not .Values.metrics.service }}
-{{- fail "metrics.serviceMonitor.enabled needs metrics.service" }}
+{{- fail "metrics.serviceMonitor.enabled requires metrics.service; set it to true" }}
 {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -37,7 +37,7 @@ spec:
   endpoints:
     - port: http
       path: /metrics
-      # Clusters have namespaces of their own.
+      # Keep the namespace label of the RedisCluster instead of the operator's.
       honorLabels: true
       interval: {{ .Values.metrics.serviceMonitor.interval }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- if .Values.metrics.podMonitor.enabled }}
-# The nodes of all clusters that this operator keeps.
+# Scrapes the nodes of all clusters that this operator manages.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

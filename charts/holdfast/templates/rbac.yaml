@@ -83,7 +83,7 @@ subjects:
   {{- list $subject | toYaml | nindent 2 }}
 {{- if eq (include "holdfast.nodeAccess" .) "true" }}
 ---
-# The proof that a machine is dead: its Node object.
+# Node objects let the operator confirm that a Kubernetes node is down.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

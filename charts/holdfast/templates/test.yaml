@@ -1,4 +1,4 @@
-# `helm test`: the definition is served, the rights suffice, and an operator leads.
+# `helm test`: checks that the CRD is installed, RBAC is sufficient, and an operator is the leader.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 /// What Kubernetes takes as a Secret's name.
 const SECRET_NAME: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 
-/// Who may log in.
+/// Users and passwords.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
-    /// The user `default`, who may everything.
+    /// The `default` user, which has all permissions.
     #[serde(default)]
     pub default_user: DefaultUser,
-    /// Further users. A change reaches the nodes within some two minutes, without a restart; the
-    /// condition CredentialsApplied tells when. Default: none.
+    /// Additional ACL users. Changes take effect within 2 minutes without a restart; see the
+    /// CredentialsApplied condition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[schemars(extend(
@@ -26,34 +26,34 @@ pub struct Auth {
     pub users: Vec<User>,
 }
 
-/// The user `default`.
+/// The `default` user.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct DefaultUser {
-    /// The operator makes a password. Default: true unless `secretRef` or `disabled` is set.
+    /// Generates a password and stores it in the Secret `<name>-default-user`. Defaults to true
+    /// unless `secretRef` or `disabled` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generate: Option<bool>,
-    /// True: only `users` are for clients. No password of `default` is given out; the nodes keep
-    /// one for each other. It cannot be changed while the cluster exists. Default false.
+    /// Disables the `default` user for clients, who must then log in as one of `users`. The nodes
+    /// keep an internal password for replication. Immutable. Defaults to false.
     #[serde(default)]
     pub disabled: bool,
-    /// Where its password is. When it changes there, the nodes accept both the new and the former
-    /// one for five minutes. The place itself cannot be changed while the cluster exists. Default:
-    /// `<name>-default-user`, made by the operator, key `password`.
+    /// An existing Secret that holds the password. When the password in it changes, nodes accept
+    /// both the old and the new one for 5 minutes. The reference itself is immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretKey>,
 }
 
-/// A key of a Secret of this namespace.
+/// A key of a Secret in the cluster's namespace.
 #[derive(
     Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord,
 )]
 #[serde(rename_all = "camelCase")]
 pub struct SecretKey {
-    /// Name of the Secret.
+    /// Name of a Secret in the cluster's namespace.
     #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub name: String,
-    /// Key within it. Default `password`.
+    /// Key in the Secret. Defaults to `password`.
     #[serde(default = "password")]
     #[schemars(length(min = 1, max = 253))]
     pub key: String,
@@ -63,51 +63,50 @@ fn password() -> String {
     "password".to_owned()
 }
 
-/// A user beside `default`.
+/// An additional ACL user.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct User {
-    /// Its name.
+    /// User name.
     #[schemars(regex(pattern = r"^[A-Za-z0-9_.-]{1,64}$"))]
     pub name: String,
-    /// Where its password is. Two may be good at the same time, so that clients can change from
-    /// one to the other when they like.
+    /// One or two Secrets that hold the user's passwords. With two, both are valid, so clients can
+    /// rotate from one to the other.
     #[schemars(length(min = 1, max = 2))]
     pub password_secret_refs: Vec<SecretKey>,
-    /// What it may do, in the words of ACL SETUSER, such as `+@all -@dangerous ~order:*`. Default:
-    /// nothing.
+    /// Permissions in ACL SETUSER syntax, for example `+@all -@dangerous ~order:*`. Password rules
+    /// are not allowed. Defaults to no permissions.
     #[serde(default)]
     #[schemars(length(max = 4096))]
     pub rules: String,
 }
 
-/// Encryption by TLS.
+/// TLS settings.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// Secret of this namespace with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it.
-    /// Nodes show the certificate to clients and to each other, so it must be good for both ends
-    /// and for the names `*.<name>-nodes.<namespace>.svc.cluster.local` and
-    /// `<name>.<namespace>.svc`. A renewed one is taken over without a restart. Either this or
-    /// `issuerRef`.
+    /// Name of a Secret in the cluster's namespace with `tls.crt`, `tls.key` and `ca.crt`. The
+    /// certificate must allow both server and client authentication, and cover
+    /// `*.<name>-nodes.<namespace>.svc.cluster.local` and `<name>.<namespace>.svc`. Renewed
+    /// certificates are loaded without a restart. Set either this or `issuerRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub secret_name: Option<String>,
-    /// An issuer of cert-manager that also fills in `ca.crt`, such as a CA issuer. The operator
-    /// asks it for a Certificate with the right names, into the Secret `<name>-tls`. Either this or
+    /// A cert-manager issuer that populates `ca.crt`, such as a CA issuer. The operator creates a
+    /// Certificate with the required names, stored in the Secret `<name>-tls`. Set either this or
     /// `secretName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// Whether clients show a certificate of `ca.crt`: `Required`, `Optional` or `None`. Default
-    /// `Optional`.
+    /// Whether clients must present a certificate signed by `ca.crt`: `Required`, `Optional` or
+    /// `None`. Defaults to `Optional`.
     #[serde(default)]
     pub client_auth: ClientAuth,
-    /// Nodes speak TLS with each other, too. It cannot be changed while the cluster exists, since
-    /// nodes of both kinds would not hear each other. Default true.
+    /// Uses TLS for the cluster bus and replication. Immutable, because nodes with and without it
+    /// cannot communicate. Defaults to true.
     #[serde(default = "super::yes")]
     pub bus: bool,
-    /// Clients may also come without TLS, to port 6379; TLS is at port 6380 in any case. Default
-    /// false.
+    /// Also accepts unencrypted client connections on port 6379. TLS is always on port 6380.
+    /// Defaults to false.
     #[serde(default)]
     pub plaintext_port: bool,
 }
@@ -119,31 +118,31 @@ impl Tls {
     }
 }
 
-/// An issuer of cert-manager.
+/// A cert-manager issuer.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
-    /// Its name.
+    /// Name of the issuer.
     #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub name: String,
-    /// Its kind, such as `ClusterIssuer`. Default `Issuer`, of this namespace.
+    /// Kind of the issuer, for example `ClusterIssuer`. Defaults to `Issuer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub kind: Option<String>,
-    /// Its API group. Default `cert-manager.io`.
+    /// API group of the issuer. Defaults to `cert-manager.io`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub group: Option<String>,
 }
 
-/// Whether clients show a certificate.
+/// Whether clients must present a certificate.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They must.
+    /// A valid certificate is required.
     Required,
-    /// They may; one that is shown must be good.
+    /// A certificate is verified if the client presents one.
     #[default]
     Optional,
-    /// Nobody asks for one.
+    /// No certificate is requested.
     None,
 }

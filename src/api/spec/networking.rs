@@ -11,37 +11,37 @@ use serde::{Deserialize, Serialize};
 /// What DNS takes as a name.
 const DOMAIN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
 
-/// How the nodes are reached.
+/// How clients reach the nodes.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Networking {
-    /// What redirections and CLUSTER SLOTS call a node: `hostname`, the name of its pod below
-    /// `<name>-nodes.<namespace>.svc.cluster.local`, for which a certificate can be made, or `ip`,
-    /// the address of its pod, which also clients without this Kubernetes' DNS can use. A change
-    /// reaches the nodes within some two minutes, without a restart. Default: `hostname` with
-    /// `spec.tls`, else `ip`.
+    /// Whether redirects and CLUSTER SLOTS name a node by hostname or by IP address. `hostname`
+    /// uses `<pod>.<name>-nodes.<namespace>.svc.<clusterDomain>`, which a certificate can cover.
+    /// `ip` uses the pod IP, which works without cluster DNS. Takes effect within 2 minutes without
+    /// a restart. Defaults to `hostname` with `spec.tls` and `ip` without.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint_type: Option<EndpointType>,
-    /// The DNS domain of this Kubernetes, in which the pods' names end. A change replaces every
-    /// pod, one at a time; with `tls.bus` it is refused. Default `cluster.local`.
+    /// DNS domain of the Kubernetes cluster. A change triggers a rolling restart. Immutable with
+    /// `tls.bus`. Defaults to `cluster.local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), regex(pattern = DOMAIN))]
     pub cluster_domain: Option<String>,
-    /// The family of the Services' addresses and of those behind the pods' names: `[IPv4]` or
-    /// `[IPv6]`. It cannot be changed while the cluster exists. Default: this Kubernetes' first.
+    /// IP family of the Services and of the pods' DNS records: `[IPv4]` or `[IPv6]`. Immutable.
+    /// Defaults to the Kubernetes cluster's primary family.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 1))]
     pub ip_families: Vec<IpFamily>,
-    /// Who may connect to the pods, where the cluster's network enforces NetworkPolicies.
+    /// A NetworkPolicy for the pods. It has an effect only if the network plugin enforces
+    /// NetworkPolicies.
     #[serde(default)]
     pub network_policy: NetworkPolicySpec,
-    /// A second address of each node, for clients outside of this Kubernetes. They are sent on to
-    /// the second addresses of other nodes; clients inside see nothing of it. No restart.
+    /// Access from outside Kubernetes, through one Service per pod. External clients are redirected
+    /// to external addresses; internal clients are unaffected. Applied without a restart.
     #[serde(default)]
     pub external: External,
 }
 
-/// A family of addresses.
+/// An IP family.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IpFamily {
     /// Version 4.
@@ -62,43 +62,46 @@ impl Networking {
     }
 }
 
-/// What clients are told a node by.
+/// Whether redirects and CLUSTER SLOTS name a node by hostname or by IP address. `hostname` uses
+/// `<pod>.<name>-nodes.<namespace>.svc.<clusterDomain>`, which a certificate can cover. `ip` uses
+/// the pod IP, which works without cluster DNS. Takes effect within 2 minutes without a restart.
+/// Defaults to `hostname` with `spec.tls` and `ip` without.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum EndpointType {
-    /// The name of its pod.
+    /// The pod's DNS name.
     Hostname,
-    /// The address of its pod.
+    /// The pod's IP address.
     Ip,
 }
 
-/// How clients from outside reach the nodes.
+/// Access from outside Kubernetes.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct External {
-    /// `NodePort`: a port of the machine on which the pod runs. `LoadBalancer`: a load balancer for
-    /// each pod. Default `None`.
+    /// Type of the per-pod Services: `NodePort`, `LoadBalancer`, or `None` for no external access.
+    /// Defaults to `None`.
     #[serde(rename = "type", default)]
     pub kind: ExternalKind,
-    /// Where clients look for the nodes by names: they are told `<pod>.<domain>` in the place of an
-    /// address, for which you keep the DNS records and the certificate's names. Default: addresses.
+    /// If set, nodes announce `<pod>.<domain>` to external clients instead of the Service's
+    /// address. You manage the DNS records and add the names to the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 200), regex(pattern = DOMAIN))]
     pub domain: Option<String>,
-    /// Annotations of the Services; `{pod}` in a value stands for the name of the pod, for example
-    /// `external-dns.alpha.kubernetes.io/hostname: "{pod}.redis.example.com"`.
+    /// Annotations for the per-pod Services. `{pod}` in a value is replaced by the pod name, for
+    /// example `external-dns.alpha.kubernetes.io/hostname: "{pod}.redis.example.com"`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
 }
 
-/// The kind of Service that a pod gets for clients from outside.
+/// The type of Service that exposes a pod to external clients.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExternalKind {
-    /// There is none.
+    /// No external access.
     #[default]
     None,
-    /// A port of the pod's machine.
+    /// A port on the pod's Kubernetes node.
     NodePort,
     /// A load balancer.
     LoadBalancer,
@@ -108,13 +111,13 @@ pub enum ExternalKind {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicySpec {
-    /// A NetworkPolicy by which the cluster bus is open to the cluster's own nodes only, and the
-    /// control port to the operator only. Policies add up: where another one of yours restricts the
-    /// clients, name them in `clients`, too, or set this to false. Default true.
+    /// Creates a NetworkPolicy that restricts the cluster bus to this cluster's pods and the
+    /// control port to the operator. Policies are additive: if one of your own restricts client
+    /// access, repeat the restriction in `clients` or set this to false. Defaults to true.
     #[serde(default = "super::yes")]
     pub enabled: bool,
-    /// Who may use the ports for clients, as in the `from` of a NetworkPolicy; for example
-    /// `podSelector: {matchLabels: {app: shop}}`. Default: everybody.
+    /// Peers that may connect to the client ports, in the format of a NetworkPolicy's `from`, for
+    /// example `podSelector: {matchLabels: {app: shop}}`. By default all peers may.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub clients: Vec<NetworkPolicyPeer>,

@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 
 use super::Resources;
 
-/// Additions to each pod. A change replaces every pod, one at a time.
+/// Additions to each pod. A change triggers a rolling restart.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct PodTemplate {
-    /// Labels beside the operator's own. Default: none.
+    /// Extra pod labels. The prefixes `holdfast.dev/` and `app.kubernetes.io/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub labels: BTreeMap<String, String>,
-    /// Annotations, for example for a service mesh. Default: none.
+    /// Extra pod annotations, for example for a service mesh.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
-    /// Containers that run beside the node. Default: none.
+    /// Extra containers in each pod. They run unprivileged, with a read-only root file system.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[schemars(extend(
@@ -32,34 +32,33 @@ pub struct PodTemplate {
     pub sidecars: Vec<Sidecar>,
 }
 
-/// A container beside the node. It runs without privileges, as the node does, on a root file system
-/// that it cannot write to.
+/// An extra container. Like the node, it runs unprivileged, with a read-only root file system.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Sidecar {
-    /// Its name; not `node`.
+    /// Container name. `node` is reserved.
     #[schemars(regex(pattern = r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"))]
     pub name: String,
-    /// Its image, with tag or digest.
+    /// Container image, with a tag or digest.
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
-    /// Program and its first words. Default: the image's.
+    /// Container entrypoint. Defaults to the image's ENTRYPOINT.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 4096)))]
     pub command: Vec<String>,
-    /// Further words. Default: the image's.
+    /// Arguments to the entrypoint. Defaults to the image's CMD.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 4096)))]
     pub args: Vec<String>,
-    /// Environment variables. Whatever stands here can be read by many: secrets do not belong here.
-    /// Default: none.
+    /// Environment variables. Do not put secrets here: anyone who can read the RedisCluster or its
+    /// pods can see them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub env: BTreeMap<String, String>,
-    /// CPU and memory of this container. Default: none.
+    /// CPU and memory of this container.
     #[serde(default)]
     pub resources: Resources,
-    /// True: it may read the node's files, at `/data`. Default false.
+    /// Mounts the node's data directory read-only at `/data`. Defaults to false.
     #[serde(default)]
     pub reads_data: bool,
 }

@@ -8,57 +8,59 @@ use k8s_openapi::api::core::v1::{Affinity, Toleration, TopologySpreadConstraint}
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Where the pods may run.
+/// Pod placement.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Scheduling {
-    /// How the pods are spread over machines and zones. A change reaches a pod when it is made
-    /// anew.
+    /// Anti-affinity between the pods of a shard. A change does not restart running pods; it
+    /// applies when a pod is next recreated.
     #[serde(default)]
     pub spread: Spread,
-    /// Labels that a Kubernetes node must have. Default: none.
+    /// The pods' node selector. A change triggers a rolling restart.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub node_selector: BTreeMap<String, String>,
-    /// Taints that are tolerated. Default: none.
+    /// The pods' tolerations. A change triggers a rolling restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub tolerations: Vec<Toleration>,
-    /// As in a pod; it counts beside what `spread` says. Default: none.
+    /// The pods' affinity rules, in addition to those from `spread`. A change triggers a rolling
+    /// restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
-    /// As in a pod; one without a `labelSelector` counts the pods of this cluster. Default: evenly
-    /// over machines where there is a choice.
+    /// The pods' topology spread constraints. A constraint without a `labelSelector` selects this
+    /// cluster's pods. A change triggers a rolling restart. Defaults to a best-effort spread over
+    /// Kubernetes nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-    /// PriorityClass of the pods: who goes first when a machine is full. Default: the cluster's
-    /// default class.
+    /// The pods' PriorityClass. A change triggers a rolling restart. Defaults to the Kubernetes
+    /// cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
 }
 
-/// How pods are spread, so that what fails takes as little as possible along.
+/// Anti-affinity between the pods of a shard.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Spread {
-    /// Over Kubernetes nodes. `Required`: a pod waits rather than share a machine with another of
-    /// its shard. Default `Preferred`.
+    /// Anti-affinity across Kubernetes nodes. With `Required`, a pod stays Pending rather than
+    /// share a Kubernetes node with another pod of its shard. Defaults to `Preferred`.
     #[serde(default)]
     pub node: Spreading,
-    /// Over zones, by the label `topology.kubernetes.io/zone`. `Required`: a pod waits rather
-    /// than share a zone with another of its shard. Default `Preferred`.
+    /// Anti-affinity across zones (`topology.kubernetes.io/zone`). With `Required`, a pod stays
+    /// Pending rather than share a zone with another pod of its shard. Defaults to `Preferred`.
     #[serde(default)]
     pub zone: Spreading,
 }
 
-/// How much it matters.
+/// How strictly an anti-affinity rule is enforced.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Spreading {
-    /// Where there is a choice.
+    /// Best effort.
     #[default]
     Preferred,
-    /// In any case.
+    /// Mandatory.
     Required,
 }

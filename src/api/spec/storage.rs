@@ -7,32 +7,33 @@ use serde::{Deserialize, Serialize};
 
 use super::{Amount, SIZE_PATTERN};
 
-/// A volume for each pod.
+/// A PersistentVolumeClaim for each pod.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of each volume, for example `20Gi` or `20gb`. It may grow while the cluster is in use,
-    /// where the StorageClass allows it.
+    /// Size of each volume, for example `20Gi` or `20gb`. It can be increased without a restart if
+    /// the StorageClass allows volume expansion. It cannot be decreased.
     #[schemars(extend("pattern" = SIZE_PATTERN))]
     pub size: Amount,
-    /// StorageClass. It cannot be changed. Default: the cluster's default class.
+    /// StorageClass of the volumes. Immutable. Defaults to the Kubernetes cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// What becomes of the volumes of pods that are no longer wanted.
+    /// Whether volumes are kept when their pods are no longer needed.
     #[serde(default)]
     pub retention: Retention,
 }
 
-/// What becomes of volumes.
+/// Whether volumes are kept when their pods are no longer needed.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// When the object is deleted: `Retain` or `Delete`. Default `Retain`.
+    /// What happens to the volumes when the RedisCluster is deleted: `Retain` or `Delete`. Defaults
+    /// to `Retain`.
     #[serde(default = "retain")]
     pub when_deleted: RetentionPolicy,
-    /// When shards or replicas are removed, after the slots have moved: `Retain` or `Delete`.
-    /// Default `Delete`.
+    /// What happens to the volumes of removed shards and replicas, once their slots have moved:
+    /// `Retain` or `Delete`. Defaults to `Delete`.
     #[serde(default = "delete")]
     pub when_scaled: RetentionPolicy,
 }
@@ -51,44 +52,45 @@ fn delete() -> RetentionPolicy {
     RetentionPolicy::Delete
 }
 
-/// Keep a volume or delete it.
+/// Whether a volume is kept or deleted.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetentionPolicy {
-    /// The volume stays.
+    /// The volume is kept.
     Retain,
     /// The volume is deleted.
     Delete,
 }
 
-/// What is written to the volume.
+/// How nodes persist their data.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Persistence {
-    /// `none`; `aof`: every write, in an append-only file; `snapshot`: all keys at an orderly end,
-    /// and after a minute (10000 changes), five minutes (100) or an hour (one), so that a shard
-    /// whose pods all crash loses what came later. Both need storage. Default `none`.
+    /// `none` persists no keys. `aof` logs every write to an append-only file. `snapshot` saves all
+    /// keys on shutdown, and after 1 minute with 10000 changes, 5 minutes with 100, or 1 hour with
+    /// one; if all pods of a shard crash, later writes are lost. `aof` and `snapshot` require
+    /// `storage`. A change triggers a rolling restart. Defaults to `none`.
     #[serde(default)]
     pub mode: PersistenceMode,
-    /// When the append-only file is forced to disk: `always`, `everysec` or `never` (the kernel
-    /// decides; `no` in redis.conf, which YAML would take for false). Default `everysec`.
+    /// When the append-only file is synced to disk: `always`, `everysec`, or `never`, which leaves
+    /// it to the kernel (`no` in redis.conf). Applied without a restart. Defaults to `everysec`.
     #[serde(default)]
     pub fsync: Fsync,
 }
 
-/// What is written to the volume.
+/// How nodes persist their data.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum PersistenceMode {
-    /// Nothing.
+    /// Not at all.
     #[default]
     None,
-    /// All keys, now and then.
+    /// Periodic snapshots.
     Snapshot,
-    /// Every write, in the append-only file.
+    /// An append-only file.
     Aof,
 }
 
-/// When the append-only file is forced to disk.
+/// When the append-only file is synced to disk.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum Fsync {
@@ -97,6 +99,6 @@ pub enum Fsync {
     /// Once a second.
     #[default]
     Everysec,
-    /// When the kernel wants to; `no` in redis.conf.
+    /// When the kernel decides; `no` in redis.conf, which YAML would read as false.
     Never,
 }
