@@ -16,82 +16,93 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .status.phase
+    - description: Summary of the cluster's state
+      jsonPath: .status.phase
       name: Status
       type: string
-    - jsonPath: .status.shardsReady
+    - description: Ready and desired shards
+      jsonPath: .status.shardsReady
       name: Shards
       type: string
-    - jsonPath: .status.nodesReady
+    - description: Ready and desired nodes
+      jsonPath: .status.nodesReady
       name: Nodes
       type: string
-    - jsonPath: .status.slots.assigned
+    - description: Assigned slots, out of 16384
+      jsonPath: .status.slots.assigned
       name: Slots
       type: integer
-    - jsonPath: .status.operation.type
+    - description: The operation in progress
+      jsonPath: .status.operation.type
       name: Op
       type: string
-    - jsonPath: .metadata.creationTimestamp
+    - description: Time since creation
+      jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - jsonPath: .status.operation.progress
+    - description: Progress of the operation
+      jsonPath: .status.operation.progress
       name: Progress
       priority: 1
       type: string
-    - jsonPath: .status.operation.eta
+    - description: Estimated time remaining
+      jsonPath: .status.operation.eta
       name: ETA
       priority: 1
       type: string
-    - jsonPath: .status.version
+    - description: Version of the nodes
+      jsonPath: .status.version
       name: Version
       priority: 1
       type: string
-    - jsonPath: .status.operation.step
+    - description: What the operator is doing or waiting for
+      jsonPath: .status.operation.step
       name: Step
       priority: 1
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A Redis Cluster: its shards, their replicas, and how they are kept.'
+        description: A sharded, replicated Redis Cluster managed by the Holdfast operator.
         properties:
           spec:
-            description: What the cluster shall be. Only `shards` is required.
+            description: The desired state of the cluster. Only `shards` is required.
             properties:
               auth:
                 default:
                   defaultUser:
                     disabled: false
-                description: 'Who may log in. Default: one user with a generated password.'
+                description: Users and passwords. By default there is only the `default` user, with a generated password.
                 properties:
                   defaultUser:
                     default:
                       disabled: false
-                    description: The user `default`, who may everything.
+                    description: The `default` user, which has all permissions.
                     properties:
                       disabled:
                         default: false
                         description: |-
-                          True: only `users` are for clients. No password of `default` is given out; the nodes keep
-                          one for each other. It cannot be changed while the cluster exists. Default false.
+                          Disables the `default` user for clients, who must then log in as one of `users`. The nodes
+                          keep an internal password for replication. Immutable. Defaults to false.
                         type: boolean
                       generate:
-                        description: 'The operator makes a password. Default: true unless `secretRef` or `disabled` is set.'
+                        description: |-
+                          Generates a password and stores it in the Secret `<name>-default-user`. Defaults to true
+                          unless `secretRef` or `disabled` is set.
                         type: boolean
                       secretRef:
                         description: |-
-                          Where its password is. When it changes there, the nodes accept both the new and the former
-                          one for five minutes. The place itself cannot be changed while the cluster exists. Default:
-                          `<name>-default-user`, made by the operator, key `password`.
+                          An existing Secret that holds the password. When the password in it changes, nodes accept
+                          both the old and the new one for 5 minutes. The reference itself is immutable.
                         properties:
                           key:
                             default: password
-                            description: Key within it. Default `password`.
+                            description: Key in the Secret. Defaults to `password`.
                             maxLength: 253
                             minLength: 1
                             type: string
                           name:
-                            description: Name of the Secret.
+                            description: Name of a Secret in the cluster's namespace.
                             maxLength: 253
                             minLength: 1
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -102,30 +113,30 @@ spec:
                     type: object
                   users:
                     description: |-
-                      Further users. A change reaches the nodes within some two minutes, without a restart; the
-                      condition CredentialsApplied tells when. Default: none.
+                      Additional ACL users. Changes take effect within 2 minutes without a restart; see the
+                      CredentialsApplied condition.
                     items:
-                      description: A user beside `default`.
+                      description: An additional ACL user.
                       properties:
                         name:
-                          description: Its name.
+                          description: User name.
                           pattern: ^[A-Za-z0-9_.-]{1,64}$
                           type: string
                         passwordSecretRefs:
                           description: |-
-                            Where its password is. Two may be good at the same time, so that clients can change from
-                            one to the other when they like.
+                            One or two Secrets that hold the user's passwords. With two, both are valid, so clients can
+                            rotate from one to the other.
                           items:
-                            description: A key of a Secret of this namespace.
+                            description: A key of a Secret in the cluster's namespace.
                             properties:
                               key:
                                 default: password
-                                description: Key within it. Default `password`.
+                                description: Key in the Secret. Defaults to `password`.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               name:
-                                description: Name of the Secret.
+                                description: Name of a Secret in the cluster's namespace.
                                 maxLength: 253
                                 minLength: 1
                                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -139,8 +150,8 @@ spec:
                         rules:
                           default: ''
                           description: |-
-                            What it may do, in the words of ACL SETUSER, such as `+@all -@dangerous ~order:*`. Default:
-                            nothing.
+                            Permissions in ACL SETUSER syntax, for example `+@all -@dangerous ~order:*`. Password rules
+                            are not allowed. Defaults to no permissions.
                           maxLength: 4096
                           type: string
                       required:
@@ -157,17 +168,17 @@ spec:
                 additionalProperties:
                   x-kubernetes-int-or-string: true
                 description: |-
-                  Engine options by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. A
-                  change reaches the nodes within some two minutes, without a restart; the condition
-                  ConfigApplied tells when. For the few that a node reads only at its start, pods are replaced
-                  one at a time (`status.config.pendingRestart`). Default: none.
+                  Node directives by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. Most
+                  take effect within 2 minutes without a restart; see the ConfigApplied condition. Directives
+                  that are read only at startup trigger a rolling restart and are listed in
+                  `status.config.pendingRestart`.
                 maxProperties: 64
                 type: object
               dataLossPolicy:
                 description: |-
-                  What to do with slots when every copy of them is gone: `Block` keeps them unassigned until
-                  somebody decides, `ReassignEmpty` hands them out empty. Default: `Block` with storage,
-                  `ReassignEmpty` without.
+                  What to do when every copy of some slots is lost. `Block` leaves the slots unserved until you
+                  intervene. `ReassignEmpty` reassigns them without their data. Defaults to `Block` with storage
+                  and `ReassignEmpty` without.
                 enum:
                 - Block
                 - ReassignEmpty
@@ -175,8 +186,9 @@ spec:
               deletionPolicy:
                 default: Delete
                 description: |-
-                  `Protect` refuses to delete the pods when the object is deleted, until it is set back to
-                  `Delete`. Default `Delete`. Volumes follow `storage.retention`.
+                  What deleting the RedisCluster does. `Delete` removes its pods. `Protect` keeps the cluster
+                  running, with the object terminating, until you set this to `Delete`. Volumes follow
+                  `storage.retention`. Defaults to `Delete`.
                 enum:
                 - Delete
                 - Protect
@@ -186,14 +198,15 @@ spec:
                   failback: Auto
                   nodeTimeoutMs: 5000
                   quorumLoss: Auto
-                description: How failures are found and mended.
+                description: Failure detection and failover settings.
                 properties:
                   failback:
                     default: Auto
                     description: |-
-                      When a Kubernetes node (a zone, where pods run in three) has half of the primaries or more,
-                      as after a failover: `Auto` hands some of them over to replicas elsewhere, without losing a
-                      write, so that its loss never takes the majority along; `Never` leaves them. Default `Auto`.
+                      Whether primaries are spread out again when one Kubernetes node hosts at least half of them,
+                      as can happen after a failover. `Auto` switches some over to replicas elsewhere, without
+                      losing writes. `Never` leaves them. If the pods span three or more zones, this applies to
+                      zones instead. Defaults to `Auto`.
                     enum:
                     - Auto
                     - Never
@@ -201,9 +214,10 @@ spec:
                   nodeTimeoutMs:
                     default: 5000
                     description: |-
-                      Milliseconds of silence after which the nodes suspect any node, and give a link up; 500 to
-                      120000. A primary is suspected much sooner, after the engine option `holdfast-silence-ms`
-                      (600): raise that one to make failovers wait. Default 5000.
+                      The `cluster-node-timeout` in milliseconds, from 500 to 120000: how long a node may be
+                      unreachable before its peers suspect it and drop the link. Primaries are suspected sooner,
+                      after `holdfast-silence-ms` (600 by default); raise that directive in `config` to delay
+                      failovers. Applied without a restart. Defaults to 5000.
                     format: int32
                     maximum: 120000.0
                     minimum: 500.0
@@ -211,9 +225,9 @@ spec:
                   quorumLoss:
                     default: Auto
                     description: |-
-                      When the majority of the primaries is gone, or there are fewer than three: `Auto` promotes
-                      a replica as soon as its primary is proven dead, `Manual` waits for a person. Default
-                      `Auto`.
+                      What to do when the nodes cannot hold an election, because a majority of primaries is down
+                      or there are fewer than three. `Auto` promotes a replica once its primary is confirmed dead.
+                      `Manual` waits for you to do it. Defaults to `Auto`.
                     enum:
                     - Auto
                     - Manual
@@ -222,22 +236,24 @@ spec:
               image:
                 default:
                   pullPolicy: IfNotPresent
-                description: 'The node''s image. Default: the one that the operator''s chart names.'
+                description: |-
+                  Container image of the nodes. A change triggers a rolling restart. Defaults to the
+                  operator's node image (chart value `nodeImage`).
                 properties:
                   digest:
-                    description: 'Digest, `sha256:` and 64 hexadecimal digits; wins over the tag. Default: none.'
+                    description: 'Image digest: `sha256:` followed by 64 hexadecimal digits. Takes precedence over `tag`.'
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
                   pullPolicy:
                     default: IfNotPresent
-                    description: '`Always`, `IfNotPresent` or `Never`. Default `IfNotPresent`.'
+                    description: 'Image pull policy: `Always`, `IfNotPresent` or `Never`. Defaults to `IfNotPresent`.'
                     enum:
                     - Always
                     - IfNotPresent
                     - Never
                     type: string
                   pullSecrets:
-                    description: 'Names of Secrets of this namespace with credentials for the registry. Default: none.'
+                    description: Names of image pull Secrets in the cluster's namespace.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -245,12 +261,14 @@ spec:
                     maxItems: 8
                     type: array
                   repository:
-                    description: 'Repository without tag, for example `registry.example/holdfast/node`. Default: the chart''s.'
+                    description: |-
+                      Image repository without a tag, for example `registry.example/holdfast/node`. Defaults to
+                      the chart value `nodeImage.repository`.
                     maxLength: 255
                     minLength: 1
                     type: string
                   tag:
-                    description: 'Tag. Default: the chart''s.'
+                    description: Image tag. Defaults to the chart value `nodeImage.tag`.
                     maxLength: 128
                     minLength: 1
                     type: string
@@ -258,31 +276,32 @@ spec:
               maxMemory:
                 description: |-
                   The `maxmemory` of each node: a size such as `3Gi` or `512mb`, a percentage of
-                  `resources.limits.memory` such as `60%`, or `auto` for 75% of it. At most 90% of the pods'
-                  memory limit is used, and a value below what a node holds is held back. Default: 75% of the
-                  pods' memory limit, also of one that a LimitRange sets; without a limit, unbounded.
+                  `resources.limits.memory` such as `60%`, or `auto` for 75%. It is capped at 90% of the
+                  memory limit. A value below a node's current usage is held back. Applied without a restart.
+                  Defaults to 75% of the memory limit, including one set by a LimitRange, and to unlimited if
+                  there is no limit.
                 x-kubernetes-int-or-string: true
               monitoring:
                 default:
                   podMonitor:
                     enabled: false
-                description: How Prometheus finds the nodes.
+                description: Prometheus integration.
                 properties:
                   podMonitor:
                     default:
                       enabled: false
-                    description: A PodMonitor of the Prometheus operator for this cluster alone; the chart has one for all.
+                    description: |-
+                      A Prometheus Operator PodMonitor for this cluster only. The chart can instead create one for
+                      all clusters (`metrics.podMonitor`).
                     properties:
                       enabled:
                         default: false
-                        description: |-
-                          Whether there is one. It needs the Prometheus operator's resource definitions. Default
-                          false.
+                        description: Creates the PodMonitor. Requires the Prometheus Operator CRDs. Defaults to false.
                         type: boolean
                       labels:
                         additionalProperties:
                           type: string
-                        description: 'Labels by which a Prometheus selects it. Default: none.'
+                        description: Labels to add to the PodMonitor, so that a Prometheus selects it.
                         maxProperties: 16
                         type: object
                     type: object
@@ -293,17 +312,21 @@ spec:
                     type: None
                   networkPolicy:
                     enabled: true
-                description: How the nodes are reached.
+                description: How clients reach the nodes.
                 properties:
                   clusterDomain:
                     description: |-
-                      The DNS domain of this Kubernetes, in which the pods' names end. A change replaces every
-                      pod, one at a time; with `tls.bus` it is refused. Default `cluster.local`.
+                      DNS domain of the Kubernetes cluster. A change triggers a rolling restart. Immutable with
+                      `tls.bus`. Defaults to `cluster.local`.
                     maxLength: 64
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   endpointType:
-                    description: What clients are told a node by.
+                    description: |-
+                      Whether redirects and CLUSTER SLOTS name a node by hostname or by IP address. `hostname` uses
+                      `<pod>.<name>-nodes.<namespace>.svc.<clusterDomain>`, which a certificate can cover. `ip` uses
+                      the pod IP, which works without cluster DNS. Takes effect within 2 minutes without a restart.
+                      Defaults to `hostname` with `spec.tls` and `ip` without.
                     enum:
                     - hostname
                     - ip
@@ -312,29 +335,29 @@ spec:
                     default:
                       type: None
                     description: |-
-                      A second address of each node, for clients outside of this Kubernetes. They are sent on to
-                      the second addresses of other nodes; clients inside see nothing of it. No restart.
+                      Access from outside Kubernetes, through one Service per pod. External clients are redirected
+                      to external addresses; internal clients are unaffected. Applied without a restart.
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
                         description: |-
-                          Annotations of the Services; `{pod}` in a value stands for the name of the pod, for example
-                          `external-dns.alpha.kubernetes.io/hostname: "{pod}.redis.example.com"`.
+                          Annotations for the per-pod Services. `{pod}` in a value is replaced by the pod name, for
+                          example `external-dns.alpha.kubernetes.io/hostname: "{pod}.redis.example.com"`.
                         maxProperties: 32
                         type: object
                       domain:
                         description: |-
-                          Where clients look for the nodes by names: they are told `<pod>.<domain>` in the place of an
-                          address, for which you keep the DNS records and the certificate's names. Default: addresses.
+                          If set, nodes announce `<pod>.<domain>` to external clients instead of the Service's
+                          address. You manage the DNS records and add the names to the certificate.
                         maxLength: 200
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                         type: string
                       type:
                         default: None
                         description: |-
-                          `NodePort`: a port of the machine on which the pod runs. `LoadBalancer`: a load balancer for
-                          each pod. Default `None`.
+                          Type of the per-pod Services: `NodePort`, `LoadBalancer`, or `None` for no external access.
+                          Defaults to `None`.
                         enum:
                         - None
                         - NodePort
@@ -343,10 +366,10 @@ spec:
                     type: object
                   ipFamilies:
                     description: |-
-                      The family of the Services' addresses and of those behind the pods' names: `[IPv4]` or
-                      `[IPv6]`. It cannot be changed while the cluster exists. Default: this Kubernetes' first.
+                      IP family of the Services and of the pods' DNS records: `[IPv4]` or `[IPv6]`. Immutable.
+                      Defaults to the Kubernetes cluster's primary family.
                     items:
-                      description: A family of addresses.
+                      description: An IP family.
                       enum:
                       - IPv4
                       - IPv6
@@ -357,12 +380,14 @@ spec:
                   networkPolicy:
                     default:
                       enabled: true
-                    description: Who may connect to the pods, where the cluster's network enforces NetworkPolicies.
+                    description: |-
+                      A NetworkPolicy for the pods. It has an effect only if the network plugin enforces
+                      NetworkPolicies.
                     properties:
                       clients:
                         description: |-
-                          Who may use the ports for clients, as in the `from` of a NetworkPolicy; for example
-                          `podSelector: {matchLabels: {app: shop}}`. Default: everybody.
+                          Peers that may connect to the client ports, in the format of a NetworkPolicy's `from`, for
+                          example `podSelector: {matchLabels: {app: shop}}`. By default all peers may.
                         items:
                           description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                           properties:
@@ -452,27 +477,29 @@ spec:
                       enabled:
                         default: true
                         description: |-
-                          A NetworkPolicy by which the cluster bus is open to the cluster's own nodes only, and the
-                          control port to the operator only. Policies add up: where another one of yours restricts the
-                          clients, name them in `clients`, too, or set this to false. Default true.
+                          Creates a NetworkPolicy that restricts the cluster bus to this cluster's pods and the
+                          control port to the operator. Policies are additive: if one of your own restricts client
+                          access, repeat the restriction in `clients` or set this to false. Defaults to true.
                         type: boolean
                     type: object
                 type: object
               paused:
                 default: false
-                description: 'True: the operator changes nothing, it only reports. Default false.'
+                description: |-
+                  Pauses reconciliation. The operator keeps updating the status but changes nothing and
+                  repairs no failures. Defaults to false.
                 type: boolean
               persistence:
                 default:
                   fsync: everysec
                   mode: none
-                description: 'What is written to the volume. Default: nothing.'
+                description: How nodes persist their data to the volume. Off by default.
                 properties:
                   fsync:
                     default: everysec
                     description: |-
-                      When the append-only file is forced to disk: `always`, `everysec` or `never` (the kernel
-                      decides; `no` in redis.conf, which YAML would take for false). Default `everysec`.
+                      When the append-only file is synced to disk: `always`, `everysec`, or `never`, which leaves
+                      it to the kernel (`no` in redis.conf). Applied without a restart. Defaults to `everysec`.
                     enum:
                     - always
                     - everysec
@@ -481,9 +508,10 @@ spec:
                   mode:
                     default: none
                     description: |-
-                      `none`; `aof`: every write, in an append-only file; `snapshot`: all keys at an orderly end,
-                      and after a minute (10000 changes), five minutes (100) or an hour (one), so that a shard
-                      whose pods all crash loses what came later. Both need storage. Default `none`.
+                      `none` persists no keys. `aof` logs every write to an append-only file. `snapshot` saves all
+                      keys on shutdown, and after 1 minute with 10000 changes, 5 minutes with 100, or 1 hour with
+                      one; if all pods of a shard crash, later writes are lost. `aof` and `snapshot` require
+                      `storage`. A change triggers a rolling restart. Defaults to `none`.
                     enum:
                     - none
                     - snapshot
@@ -493,47 +521,47 @@ spec:
               podDisruptionBudget:
                 default:
                   enabled: true
-                description: Protection from voluntary disruptions such as `kubectl drain`.
+                description: Protection against voluntary disruptions such as `kubectl drain`.
                 properties:
                   enabled:
                     default: true
                     description: |-
-                      A PodDisruptionBudget for each shard, so that an eviction takes at most one of its pods
-                      (none where there is no replica). Default true.
+                      Creates a PodDisruptionBudget for each shard that allows one eviction at a time. Shards
+                      without replicas get none. Defaults to true.
                     type: boolean
                 type: object
               podTemplate:
                 default: {}
-                description: 'What the pods have beside the node: labels, annotations, containers.'
+                description: |-
+                  Extra labels, annotations and sidecar containers for the pods. A change triggers a rolling
+                  restart.
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: 'Annotations, for example for a service mesh. Default: none.'
+                    description: Extra pod annotations, for example for a service mesh.
                     maxProperties: 32
                     type: object
                   labels:
                     additionalProperties:
                       type: string
-                    description: 'Labels beside the operator''s own. Default: none.'
+                    description: Extra pod labels. The prefixes `holdfast.dev/` and `app.kubernetes.io/` are reserved.
                     maxProperties: 32
                     type: object
                   sidecars:
-                    description: 'Containers that run beside the node. Default: none.'
+                    description: Extra containers in each pod. They run unprivileged, with a read-only root file system.
                     items:
-                      description: |-
-                        A container beside the node. It runs without privileges, as the node does, on a root file system
-                        that it cannot write to.
+                      description: An extra container. Like the node, it runs unprivileged, with a read-only root file system.
                       properties:
                         args:
-                          description: 'Further words. Default: the image''s.'
+                          description: Arguments to the entrypoint. Defaults to the image's CMD.
                           items:
                             maxLength: 4096
                             type: string
                           maxItems: 64
                           type: array
                         command:
-                          description: 'Program and its first words. Default: the image''s.'
+                          description: Container entrypoint. Defaults to the image's ENTRYPOINT.
                           items:
                             maxLength: 4096
                             type: string
@@ -543,37 +571,37 @@ spec:
                           additionalProperties:
                             type: string
                           description: |-
-                            Environment variables. Whatever stands here can be read by many: secrets do not belong here.
-                            Default: none.
+                            Environment variables. Do not put secrets here: anyone who can read the RedisCluster or its
+                            pods can see them.
                           maxProperties: 64
                           type: object
                         image:
-                          description: Its image, with tag or digest.
+                          description: Container image, with a tag or digest.
                           maxLength: 512
                           minLength: 1
                           type: string
                         name:
-                          description: Its name; not `node`.
+                          description: Container name. `node` is reserved.
                           pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
                           type: string
                         readsData:
                           default: false
-                          description: 'True: it may read the node''s files, at `/data`. Default false.'
+                          description: Mounts the node's data directory read-only at `/data`. Defaults to false.
                           type: boolean
                         resources:
                           default: {}
-                          description: 'CPU and memory of this container. Default: none.'
+                          description: CPU and memory of this container.
                           properties:
                             limits:
                               additionalProperties:
                                 x-kubernetes-int-or-string: true
-                              description: 'What may be used at most. Default: none.'
+                              description: 'Resource limits, for example `memory: 4Gi`.'
                               maxProperties: 16
                               type: object
                             requests:
                               additionalProperties:
                                 x-kubernetes-int-or-string: true
-                              description: 'What is reserved, for example `cpu: "1"`, `memory: 4Gi`. Default: none.'
+                              description: 'Resource requests, for example `cpu: "1"` and `memory: 4Gi`.'
                               maxProperties: 16
                               type: object
                           type: object
@@ -592,17 +620,19 @@ spec:
                   maxConcurrent: 2
                   policy: Slots
                   tolerancePercent: 0
-                description: How slots are moved.
+                description: Slot migration settings.
                 properties:
                   bandwidthPerSecond:
                     description: |-
-                      Bytes that a node may give away in a second, for example `50Mi`. A change reaches the nodes
-                      within some two minutes, without a restart. Default: as many as the other side takes.
+                      Maximum migration rate of each source node in bytes per second, for example `50Mi`. Takes
+                      effect within 2 minutes without a restart. Unlimited by default.
                     pattern: ^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$
                     x-kubernetes-int-or-string: true
                   maxConcurrent:
                     default: 2
-                    description: Most moves of slots that run at once, each from another source; 1 to 16. Default 2.
+                    description: |-
+                      Maximum number of concurrent slot migrations, each from a different source, from 1 to 16.
+                      Defaults to 2.
                     format: int32
                     maximum: 16.0
                     minimum: 1.0
@@ -610,9 +640,9 @@ spec:
                   policy:
                     default: Slots
                     description: |-
-                      `Slots`: every shard gets an even share of the slots. `Manual`: slots leave shards that are
-                      removed, and otherwise move only when `kubectl holdfast rebalance` asks for it. Default
-                      `Slots`.
+                      When slots are rebalanced. `Slots` keeps them evenly distributed. `Manual` drains shards
+                      that are being removed, and otherwise moves slots only on `kubectl holdfast rebalance`.
+                      Defaults to `Slots`.
                     enum:
                     - Slots
                     - Manual
@@ -620,8 +650,8 @@ spec:
                   tolerancePercent:
                     default: 0
                     description: |-
-                      How far a shard may be from an even share, in percent of it, without slots being moved; 0
-                      to 50. A shard without any slots always gets some. Default 0.
+                      How far a shard's slot count may deviate from an even share before slots are moved, in
+                      percent, from 0 to 50. A shard with no slots always triggers a rebalance. Defaults to 0.
                     format: int32
                     maximum: 50.0
                     minimum: 0.0
@@ -630,37 +660,37 @@ spec:
               replicasPerShard:
                 default: 1
                 description: |-
-                  Replicas of each primary; 0 to 5. With 0 a lost pod without storage is lost data, and the
-                  condition NoRedundancy says so. Default 1.
+                  Number of replicas for each primary, from 0 to 5. With 0 and no storage, losing a pod loses
+                  its data. Defaults to 1.
                 format: int32
                 maximum: 5.0
                 minimum: 0.0
                 type: integer
               resources:
                 default: {}
-                description: 'CPU and memory of each pod, as in a container. Default: none.'
+                description: CPU and memory of the node container. A change triggers a rolling restart.
                 properties:
                   limits:
                     additionalProperties:
                       x-kubernetes-int-or-string: true
-                    description: 'What may be used at most. Default: none.'
+                    description: 'Resource limits, for example `memory: 4Gi`.'
                     maxProperties: 16
                     type: object
                   requests:
                     additionalProperties:
                       x-kubernetes-int-or-string: true
-                    description: 'What is reserved, for example `cpu: "1"`, `memory: 4Gi`. Default: none.'
+                    description: 'Resource requests, for example `cpu: "1"` and `memory: 4Gi`.'
                     maxProperties: 16
                     type: object
                 type: object
               scaleIn:
                 default:
                   maxStep: 0
-                description: Limits for the removal of shards.
+                description: Limits on removing shards.
                 properties:
                   maxStep:
                     default: 0
-                    description: Most shards that one edit may remove; 0 means no limit. Default 0.
+                    description: Maximum number of shards that one edit may remove. Defaults to 0, which means no limit.
                     format: int32
                     maximum: 250.0
                     minimum: 0.0
@@ -671,10 +701,12 @@ spec:
                   spread:
                     node: Preferred
                     zone: Preferred
-                description: Where the pods may run.
+                description: Pod placement.
                 properties:
                   affinity:
-                    description: 'As in a pod; it counts beside what `spread` says. Default: none.'
+                    description: |-
+                      The pods' affinity rules, in addition to those from `spread`. A change triggers a rolling
+                      restart.
                     properties:
                       nodeAffinity:
                         description: Describes node affinity scheduling rules for the pod.
@@ -1177,13 +1209,13 @@ spec:
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: 'Labels that a Kubernetes node must have. Default: none.'
+                    description: The pods' node selector. A change triggers a rolling restart.
                     maxProperties: 32
                     type: object
                   priorityClassName:
                     description: |-
-                      PriorityClass of the pods: who goes first when a machine is full. Default: the cluster's
-                      default class.
+                      The pods' PriorityClass. A change triggers a rolling restart. Defaults to the Kubernetes
+                      cluster's default class.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1192,14 +1224,14 @@ spec:
                       node: Preferred
                       zone: Preferred
                     description: |-
-                      How the pods are spread over machines and zones. A change reaches a pod when it is made
-                      anew.
+                      Anti-affinity between the pods of a shard. A change does not restart running pods; it
+                      applies when a pod is next recreated.
                     properties:
                       node:
                         default: Preferred
                         description: |-
-                          Over Kubernetes nodes. `Required`: a pod waits rather than share a machine with another of
-                          its shard. Default `Preferred`.
+                          Anti-affinity across Kubernetes nodes. With `Required`, a pod stays Pending rather than
+                          share a Kubernetes node with another pod of its shard. Defaults to `Preferred`.
                         enum:
                         - Preferred
                         - Required
@@ -1207,15 +1239,15 @@ spec:
                       zone:
                         default: Preferred
                         description: |-
-                          Over zones, by the label `topology.kubernetes.io/zone`. `Required`: a pod waits rather
-                          than share a zone with another of its shard. Default `Preferred`.
+                          Anti-affinity across zones (`topology.kubernetes.io/zone`). With `Required`, a pod stays
+                          Pending rather than share a zone with another pod of its shard. Defaults to `Preferred`.
                         enum:
                         - Preferred
                         - Required
                         type: string
                     type: object
                   tolerations:
-                    description: 'Taints that are tolerated. Default: none.'
+                    description: The pods' tolerations. A change triggers a rolling restart.
                     items:
                       description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
                       properties:
@@ -1240,8 +1272,9 @@ spec:
                     type: array
                   topologySpreadConstraints:
                     description: |-
-                      As in a pod; one without a `labelSelector` counts the pods of this cluster. Default: evenly
-                      over machines where there is a choice.
+                      The pods' topology spread constraints. A constraint without a `labelSelector` selects this
+                      cluster's pods. A change triggers a rolling restart. Defaults to a best-effort spread over
+                      Kubernetes nodes.
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -1325,23 +1358,29 @@ spec:
                     type: array
                 type: object
               shards:
-                description: Number of shards, each with one primary; 1 to 250. Slots are spread evenly over them.
+                description: |-
+                  Number of shards, from 1 to 250. Each shard has one primary. A change migrates slots while
+                  the cluster keeps serving.
                 format: int32
                 maximum: 250.0
                 minimum: 1.0
                 type: integer
               storage:
-                description: 'A volume for each pod. Absent: the data lives and dies with the pod.'
+                description: |-
+                  A PersistentVolumeClaim for each pod. Without it, a node's data is lost with its pod. Cannot
+                  be added or removed after creation.
                 properties:
                   retention:
                     default:
                       whenDeleted: Retain
                       whenScaled: Delete
-                    description: What becomes of the volumes of pods that are no longer wanted.
+                    description: Whether volumes are kept when their pods are no longer needed.
                     properties:
                       whenDeleted:
                         default: Retain
-                        description: 'When the object is deleted: `Retain` or `Delete`. Default `Retain`.'
+                        description: |-
+                          What happens to the volumes when the RedisCluster is deleted: `Retain` or `Delete`. Defaults
+                          to `Retain`.
                         enum:
                         - Retain
                         - Delete
@@ -1349,8 +1388,8 @@ spec:
                       whenScaled:
                         default: Delete
                         description: |-
-                          When shards or replicas are removed, after the slots have moved: `Retain` or `Delete`.
-                          Default `Delete`.
+                          What happens to the volumes of removed shards and replicas, once their slots have moved:
+                          `Retain` or `Delete`. Defaults to `Delete`.
                         enum:
                         - Retain
                         - Delete
@@ -1358,12 +1397,12 @@ spec:
                     type: object
                   size:
                     description: |-
-                      Size of each volume, for example `20Gi` or `20gb`. It may grow while the cluster is in use,
-                      where the StorageClass allows it.
+                      Size of each volume, for example `20Gi` or `20gb`. It can be increased without a restart if
+                      the StorageClass allows volume expansion. It cannot be decreased.
                     pattern: ^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$
                     x-kubernetes-int-or-string: true
                   storageClassName:
-                    description: 'StorageClass. It cannot be changed. Default: the cluster''s default class.'
+                    description: StorageClass of the volumes. Immutable. Defaults to the Kubernetes cluster's default class.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1371,19 +1410,21 @@ spec:
                 - size
                 type: object
               tls:
-                description: 'Encryption by TLS. Absent: clients and nodes speak in plain text.'
+                description: |-
+                  TLS for clients and between nodes. Without it, all traffic is unencrypted. A change triggers
+                  a rolling restart, except for a change of issuer.
                 properties:
                   bus:
                     default: true
                     description: |-
-                      Nodes speak TLS with each other, too. It cannot be changed while the cluster exists, since
-                      nodes of both kinds would not hear each other. Default true.
+                      Uses TLS for the cluster bus and replication. Immutable, because nodes with and without it
+                      cannot communicate. Defaults to true.
                     type: boolean
                   clientAuth:
                     default: Optional
                     description: |-
-                      Whether clients show a certificate of `ca.crt`: `Required`, `Optional` or `None`. Default
-                      `Optional`.
+                      Whether clients must present a certificate signed by `ca.crt`: `Required`, `Optional` or
+                      `None`. Defaults to `Optional`.
                     enum:
                     - Required
                     - Optional
@@ -1391,22 +1432,22 @@ spec:
                     type: string
                   issuerRef:
                     description: |-
-                      An issuer of cert-manager that also fills in `ca.crt`, such as a CA issuer. The operator
-                      asks it for a Certificate with the right names, into the Secret `<name>-tls`. Either this or
+                      A cert-manager issuer that populates `ca.crt`, such as a CA issuer. The operator creates a
+                      Certificate with the required names, stored in the Secret `<name>-tls`. Set either this or
                       `secretName`.
                     properties:
                       group:
-                        description: Its API group. Default `cert-manager.io`.
+                        description: API group of the issuer. Defaults to `cert-manager.io`.
                         maxLength: 253
                         minLength: 1
                         type: string
                       kind:
-                        description: Its kind, such as `ClusterIssuer`. Default `Issuer`, of this namespace.
+                        description: Kind of the issuer, for example `ClusterIssuer`. Defaults to `Issuer`.
                         maxLength: 63
                         minLength: 1
                         type: string
                       name:
-                        description: Its name.
+                        description: Name of the issuer.
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -1417,16 +1458,15 @@ spec:
                   plaintextPort:
                     default: false
                     description: |-
-                      Clients may also come without TLS, to port 6379; TLS is at port 6380 in any case. Default
-                      false.
+                      Also accepts unencrypted client connections on port 6379. TLS is always on port 6380.
+                      Defaults to false.
                     type: boolean
                   secretName:
                     description: |-
-                      Secret of this namespace with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it.
-                      Nodes show the certificate to clients and to each other, so it must be good for both ends
-                      and for the names `*.<name>-nodes.<namespace>.svc.cluster.local` and
-                      `<name>.<namespace>.svc`. A renewed one is taken over without a restart. Either this or
-                      `issuerRef`.
+                      Name of a Secret in the cluster's namespace with `tls.crt`, `tls.key` and `ca.crt`. The
+                      certificate must allow both server and client authentication, and cover
+                      `*.<name>-nodes.<namespace>.svc.cluster.local` and `<name>.<namespace>.svc`. Renewed
+                      certificates are loaded without a restart. Set either this or `issuerRef`.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -1438,20 +1478,20 @@ spec:
                   maxParallelShards: 1
                   noReplica: Block
                   primary: Unsupervised
-                description: How pods of an outdated revision are replaced.
+                description: Rolling update settings.
                 properties:
                   maxLagBytes:
                     default: 1048576
                     description: |-
-                      Bytes that a replica may lag behind when its primary hands over to it, for example `4Mi` or
-                      `4mb`; 0 to `1Gi`. Default 1048576.
+                      Maximum replication lag of a replica that is chosen for a switchover, in bytes or as a size
+                      such as `4Mi` or `4mb`. From 0 to `1Gi`. Defaults to 1048576.
                     pattern: ^[0-9]+(\.[0-9]+)?([kKmMgGtT]i?[bB]?|[PE]i?)?$
                     x-kubernetes-int-or-string: true
                   maxParallelShards:
                     default: 1
                     description: |-
-                      Shards of which a pod is replaced at the same time; 1 to 250. Primaries hand over one after
-                      the other in any case. Default 1.
+                      Number of shards that may have a pod replaced at the same time, from 1 to 250. Switchovers
+                      always run one at a time. Defaults to 1.
                     format: int32
                     maximum: 250.0
                     minimum: 1.0
@@ -1459,8 +1499,9 @@ spec:
                   noReplica:
                     default: Block
                     description: |-
-                      A primary without a replica: `Block` leaves it as it is, `Proceed` restarts it. Default
-                      `Block`.
+                      How to update a primary that has no replica. `Block` leaves it running and sets the
+                      UpdateBlocked condition. `Proceed` restarts it: the shard is down meanwhile, and loses its
+                      keys unless it has persistence. Defaults to `Block`.
                     enum:
                     - Block
                     - Proceed
@@ -1468,9 +1509,10 @@ spec:
                   primary:
                     default: Unsupervised
                     description: |-
-                      `Supervised`: replicas are replaced by themselves, but a primary hands over only when the
-                      annotation `holdfast.dev/approve-update` names the revision of `status.targetRevision`.
-                      Default `Unsupervised`.
+                      Whether updating a primary needs approval. With `Supervised`, replicas are updated
+                      automatically, but switchovers wait until the annotation `holdfast.dev/approve-update`
+                      equals `status.targetRevision`; `kubectl holdfast approve` sets it. Defaults to
+                      `Unsupervised`.
                     enum:
                     - Unsupervised
                     - Supervised
@@ -1481,67 +1523,69 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .persistence.mode
-              message: persistence needs storage
+              message: 'persistence needs storage: set spec.storage'
               rule: '!has(self.persistence) || !has(self.persistence.mode) || self.persistence.mode == ''none'' || has(self.storage)'
-            - message: storage cannot be added to or removed from a cluster that exists
+            - message: storage cannot be added or removed after creation
               rule: has(self.storage) == has(oldSelf.storage)
             - fieldPath: .storage.storageClassName
-              message: the StorageClass cannot be changed
+              message: storageClassName is immutable
               rule: '!has(self.storage) || !has(oldSelf.storage) || (has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) && (!has(self.storage.storageClassName) || self.storage.storageClassName == oldSelf.storage.storageClassName))'
             - fieldPath: .tls.bus
-              message: without tls.bus the nodes copy data in plain text, which needs tls.plaintextPort
+              message: 'tls.bus: false requires tls.plaintextPort: true, because replication is then unencrypted'
               rule: '!has(self.tls) || !has(self.tls.bus) || self.tls.bus || (has(self.tls.plaintextPort) && self.tls.plaintextPort)'
-            - message: whether nodes speak TLS with each other (tls.bus) cannot be changed while the cluster exists; tls with bus false and plaintextPort true can be added
+            - message: TLS between nodes (tls.bus) cannot be turned on or off after creation; to add TLS for clients only, set tls.bus to false and tls.plaintextPort to true
               rule: (has(self.tls) && (!has(self.tls.bus) || self.tls.bus)) == (has(oldSelf.tls) && (!has(oldSelf.tls.bus) || oldSelf.tls.bus))
-            - message: where the default user's password is cannot be changed while the cluster exists, since nodes with both would not let each other in; change the password there
+            - message: auth.defaultUser.secretRef is immutable; to rotate the password, change it in the existing Secret
               rule: (has(self.auth) && has(self.auth.defaultUser) && has(self.auth.defaultUser.secretRef)) == (has(oldSelf.auth) && has(oldSelf.auth.defaultUser) && has(oldSelf.auth.defaultUser.secretRef)) && (!has(self.auth) || !has(self.auth.defaultUser) || !has(self.auth.defaultUser.secretRef) || self.auth.defaultUser.secretRef == oldSelf.auth.defaultUser.secretRef)
             - fieldPath: .auth.defaultUser.disabled
-              message: whether the default user is disabled cannot be changed while the cluster exists
+              message: auth.defaultUser.disabled is immutable
               rule: self.auth.defaultUser.disabled == oldSelf.auth.defaultUser.disabled
             - fieldPath: .auth.defaultUser
-              message: the default user takes one of generate, secretRef and disabled
+              message: set exactly one of generate, secretRef and disabled
               rule: '[self.auth.defaultUser].all(u, !(u.disabled && has(u.secretRef)) && (!has(u.generate) || u.generate != (u.disabled || has(u.secretRef))))'
             - fieldPath: .tls
-              message: tls takes one of secretName and issuerRef
+              message: set exactly one of secretName and issuerRef
               rule: '!has(self.tls) || has(self.tls.secretName) != has(self.tls.issuerRef)'
             - fieldPath: .networking.ipFamilies
-              message: the family of addresses cannot be changed while the cluster exists
+              message: ipFamilies is immutable
               rule: has(self.networking.ipFamilies) == has(oldSelf.networking.ipFamilies) && (!has(self.networking.ipFamilies) || self.networking.ipFamilies == oldSelf.networking.ipFamilies)
             - fieldPath: .networking.clusterDomain
-              message: with tls.bus the domain cannot be changed, since nodes check each other by name
+              message: clusterDomain is immutable with tls.bus, because nodes verify each other's hostnames
               rule: '!has(self.tls) || !self.tls.bus || (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '''') == (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '''')'
             - fieldPath: .persistence.mode
-              message: below three shards an old snapshot would overwrite newer replicas; take aof
+              message: snapshot mode with replicas requires at least 3 shards, or a restarted primary could overwrite newer replicas; use aof
               rule: self.persistence.mode != 'snapshot' || self.shards >= 3 || self.replicasPerShard == 0
             - fieldPath: .shards
-              message: more shards are removed at once than scaleIn.maxStep allows
+              message: this edit removes more shards than scaleIn.maxStep allows; scale in by smaller steps
               rule: '!has(self.scaleIn) || !has(self.scaleIn.maxStep) || self.scaleIn.maxStep == 0 || oldSelf.shards - self.shards <= self.scaleIn.maxStep'
           status:
-            description: What the operator reports.
+            description: The observed state of the cluster.
             properties:
               certificate:
-                description: The certificate that nodes show; absent without `spec.tls`.
+                description: |-
+                  The certificate that the nodes present, or the first to expire if they differ. Absent
+                  without `spec.tls`.
                 properties:
                   notAfter:
                     default: ''
-                    description: When it expires, as RFC 3339 writes it.
+                    description: Expiry time, in RFC 3339 format.
                     type: string
                   secret:
                     default: ''
-                    description: Secret that it comes from.
+                    description: Name of the Secret that holds the certificate.
                     type: string
                   serial:
                     default: ''
-                    description: Its serial number, in hexadecimal digits.
+                    description: Serial number, in hexadecimal.
                     type: string
                 type: object
               clusterId:
                 default: ''
-                description: 'Identity of the cluster, 40 hexadecimal digits: nodes of two clusters never join.'
+                description: Cluster ID, 40 hexadecimal digits. Nodes with different cluster IDs never join.
                 type: string
               conditions:
                 default: []
-                description: Conditions with documented reasons; see docs/conditions.md.
+                description: Standard Kubernetes conditions. docs/reference/conditions.md lists the types and reasons.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1578,18 +1622,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               config:
-                description: What of `spec.config` is not in force; absent when nothing waits or was refused.
+                description: Directives in `spec.config` that are not in effect. Absent if none is pending or rejected.
                 properties:
                   pendingRestart:
                     default: []
-                    description: Those that wait for pods to be replaced.
+                    description: Directives that take effect when the rolling restart completes.
                     items:
                       type: string
                     maxItems: 64
                     type: array
                   rejected:
                     default: []
-                    description: Those that the operator or a node refuses, each with the reason.
+                    description: Directives that the operator or a node rejected, each with the reason.
                     items:
                       type: string
                     maxItems: 64
@@ -1597,19 +1641,19 @@ spec:
                 type: object
               currentEpoch:
                 default: 0
-                description: Highest epoch of the cluster.
+                description: Highest `currentEpoch` reported by any node.
                 format: int64
                 type: integer
               currentRevision:
                 default: ''
-                description: Revision that every pod has; empty while they differ.
+                description: Revision of all pods. Empty while they differ.
                 type: string
               dataLosses:
-                description: Times that a shard came back with fewer keys than it had; absent while there was none.
+                description: Incidents in which a shard came back with fewer keys than it had. Absent if there were none.
                 properties:
                   recent:
                     default: []
-                    description: The last eight, oldest first.
+                    description: The last eight incidents, oldest first.
                     items:
                       description: One data loss or OOM kill.
                       properties:
@@ -1619,7 +1663,7 @@ spec:
                           type: string
                         id:
                           default: ''
-                          description: The id of the killed container, or the boot id of the process that serves after the loss.
+                          description: ID of the killed container, or boot ID of the process that took over after the loss.
                           type: string
                         message:
                           default: ''
@@ -1630,17 +1674,17 @@ spec:
                     type: array
                   total:
                     default: 0
-                    description: How many there were in the life of the cluster.
+                    description: Total number since the cluster was created.
                     format: int64
                     type: integer
                 type: object
               endpoints:
-                description: Where clients connect to.
+                description: Connection details for clients.
                 properties:
                   external:
                     description: |-
-                      Where clients from outside may begin, as `host:port`: some of the nodes, which tell of all
-                      others. Absent without `spec.networking.external`.
+                      Up to three seed addresses for external clients, as `host:port`. Absent without
+                      `spec.networking.external`.
                     items:
                       maxLength: 300
                       type: string
@@ -1648,85 +1692,89 @@ spec:
                     type: array
                   passwordKey:
                     default: ''
-                    description: The key in it.
+                    description: Key of the password in that Secret.
                     type: string
                   passwordSecret:
                     default: ''
-                    description: Secret with the default user's password; empty where that user is disabled.
+                    description: Name of the Secret with the `default` user's password. Empty if that user is disabled.
                     type: string
                   service:
                     default: ''
-                    description: Name and port of the client Service.
+                    description: Host and port of the client Service.
                     type: string
                   tls:
-                    description: Name and port of the client Service for TLS; empty without `spec.tls`.
+                    description: Host and TLS port of the client Service. Absent without `spec.tls`.
                     type: string
                 type: object
               formed:
                 default: false
                 description: |-
-                  True once all slots had an owner: from then on a slot without one is a loss, not a
-                  beginning.
+                  True once all slots have been assigned. From then on, a slot without an owner counts as
+                  lost.
                 type: boolean
               lastServed:
-                description: The process that last served each shard. The next one is compared with it to detect a loss.
+                description: |-
+                  The process that last served each shard. The operator compares the next one with it to
+                  detect data loss.
                 items:
                   description: A shard's primary process, as it was last seen.
                   properties:
                     bootId:
                       default: ''
-                      description: The random id of the process, which is new at each start.
+                      description: Random ID of the process, regenerated at each start.
                       type: string
                     keys:
                       default: 0
-                      description: Its number of keys; small changes are not written.
+                      description: Number of keys. Small changes do not update the status.
                       format: int64
                       type: integer
                     offset:
                       default: 0
-                      description: Its replication offset; a change alone is not written.
+                      description: Replication offset. A change in this field alone does not update the status.
                       format: int64
                       type: integer
                     shard:
                       default: 0
-                      description: Number of the shard.
+                      description: Shard index.
                       format: int32
                       type: integer
                   type: object
                 maxItems: 256
                 type: array
               newerNodeImage:
-                description: The image that the next restart takes; absent while that is the same one.
+                description: |-
+                  The image that the next `kubectl holdfast restart` will roll out. Absent if it is the
+                  current one.
                 maxLength: 512
                 type: string
               nodeImage:
                 default: ''
                 description: |-
-                  Image of the nodes where `spec.image` leaves it open: that of the operator which made them
-                  or last restarted them. A newer operator replaces no pod by itself; `kubectl holdfast
-                  restart` takes its image.
+                  The default node image, pinned when the cluster was created or last restarted. It supplies
+                  whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
+                  restart` does.
                 maxLength: 512
                 type: string
               nodes:
                 default: 0
-                description: Pods that exist.
+                description: Number of existing pods.
                 format: int32
                 type: integer
               nodesReady:
                 default: ''
-                description: Nodes ready and wished, as `6/6`.
+                description: Ready and desired nodes, for example `6/6`.
                 type: string
               observedGeneration:
                 default: 0
-                description: The generation of the object that this status speaks of.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               oomKills:
-                description: Times that a container was OOM-killed; absent while there was none.
+                description: Incidents in which a container was OOM-killed. Absent if there were none.
                 properties:
                   recent:
                     default: []
-                    description: The last eight, oldest first.
+                    description: The last eight incidents, oldest first.
                     items:
                       description: One data loss or OOM kill.
                       properties:
@@ -1736,7 +1784,7 @@ spec:
                           type: string
                         id:
                           default: ''
-                          description: The id of the killed container, or the boot id of the process that serves after the loss.
+                          description: ID of the killed container, or boot ID of the process that took over after the loss.
                           type: string
                         message:
                           default: ''
@@ -1747,144 +1795,140 @@ spec:
                     type: array
                   total:
                     default: 0
-                    description: How many there were in the life of the cluster.
+                    description: Total number since the cluster was created.
                     format: int64
                     type: integer
                 type: object
               operation:
-                description: What the operator is at.
+                description: The operation in progress, if any.
                 properties:
                   bytesMoved:
                     default: 0
-                    description: The part of these that has moved.
+                    description: Estimated bytes moved so far.
                     format: int64
                     type: integer
                   bytesTotal:
                     default: 0
-                    description: Bytes of memory that it moves in all, estimated by the shards' bytes a slot.
+                    description: Estimated total bytes to move, based on each shard's average memory per slot.
                     format: int64
                     type: integer
                   eta:
                     default: ''
-                    description: The same for people, as `40s` or `3m`.
+                    description: Estimated time remaining for display, for example `40s` or `3m`.
                     type: string
                   etaSeconds:
-                    description: |-
-                      Seconds until all slots have moved or all pods are replaced, at the pace so far; absent
-                      where it is not known.
+                    description: Estimated seconds remaining at the average rate so far. Absent if unknown.
                     format: int64
                     type: integer
                   lastError:
                     default: ''
-                    description: Why the last attempt failed; empty when it did not.
+                    description: Error from the last attempt. Empty if it succeeded.
                     type: string
                   progress:
                     default: ''
-                    description: The same for people, as `42%`.
+                    description: Progress for display, for example `42%`.
                     type: string
                   progressPercent:
-                    description: How far the whole of it is, by slots moved or pods replaced; absent where it is not known.
+                    description: Progress in percent, by slots moved or pods replaced. Absent if unknown.
                     format: int32
                     type: integer
                   slotsTotal:
                     default: 0
-                    description: Slots that it moves in all.
+                    description: Total number of slots to move.
                     format: int32
                     type: integer
                   startedAt:
                     default: ''
-                    description: When it began, as RFC 3339 writes it.
+                    description: Start time, in RFC 3339 format.
                     type: string
                   step:
                     default: ''
-                    description: What is being done or waited for, in a sentence.
+                    description: What the operator is doing or waiting for.
                     type: string
                   type:
                     default: ''
                     description: |-
-                      One word: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover
+                      Kind of operation: Create, ScaleOut, ScaleIn, Rebalance, Replicas, Update, Resize, Failover
                       or Repair.
                     type: string
                 type: object
               phase:
                 default: ''
                 description: |-
-                  One word for people: Creating, Ready, Scaling, Updating, Healing, Degraded, Blocked,
-                  Paused, Deleting or Invalid.
+                  Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
+                  Blocked, Paused, Deleting or Invalid. Scripts should use `conditions`.
                 type: string
               readyNodes:
                 default: 0
-                description: Nodes that answer, have joined and are in sync.
+                description: Number of nodes that respond, have joined the cluster and are in sync.
                 format: int32
                 type: integer
               readyShards:
                 default: 0
-                description: Shards with a primary that serves.
+                description: Number of shards with a serving primary.
                 format: int32
                 type: integer
               restart:
-                description: |-
-                  Stands for the value of the annotation `holdfast.dev/restart` for which `nodeImage` was
-                  taken.
+                description: Hash of the `holdfast.dev/restart` annotation at the time `nodeImage` was pinned.
                 maxLength: 16
                 type: string
               selector:
                 default: ''
-                description: Label selector that matches the primaries' pods, for a HorizontalPodAutoscaler.
+                description: Label selector for the primaries' pods, used by a HorizontalPodAutoscaler.
                 type: string
               shardStatus:
                 default: []
-                description: Each shard; at most the first hundred.
+                description: Status of each shard, up to the first 100.
                 items:
                   description: One shard.
                   properties:
                     health:
                       default: ''
-                      description: 'One word: Ok, NoReplica, Syncing, Failing, Draining, Joining or Down.'
+                      description: 'Health of the shard: Ok, NoReplica, Syncing, Draining, Joining or Down.'
                       type: string
                     id:
                       default: 0
-                      description: Number of the shard, from 0.
+                      description: Shard index, starting at 0.
                       format: int32
                       type: integer
                     keys:
                       default: 0
-                      description: Keys of the primary.
+                      description: Number of keys on the primary. Small changes do not update the status.
                       format: int64
                       type: integer
                     primary:
                       default: ''
-                      description: Pod of the primary; empty when there is none.
+                      description: Pod name of the primary. Empty if there is none.
                       type: string
                     primaryNodeId:
                       default: ''
-                      description: Node id of the primary; empty when there is none.
+                      description: Node ID of the primary. Empty if there is none.
                       type: string
                     replicas:
                       default: []
-                      description: The replicas.
+                      description: The shard's replicas.
                       items:
                         description: One replica.
                         properties:
                           lagBytes:
                             default: 0
-                            description: Bytes that it is behind its primary; small changes are not written.
+                            description: Replication lag in bytes. Small changes do not update the status.
                             format: int64
                             type: integer
                           nodeId:
                             default: ''
-                            description: Its node id.
+                            description: Node ID.
                             type: string
                           pod:
                             default: ''
-                            description: Its pod.
+                            description: Pod name.
                             type: string
                           synced:
                             default: false
                             description: True when the link to the primary is up and the full sync is complete.
                             type: boolean
                           zone:
-                            description: Zone of its machine; absent where that is not known.
+                            description: Zone of the pod's Kubernetes node. Absent if unknown.
                             type: string
                         type: object
                       maxItems: 8
@@ -1895,16 +1939,16 @@ spec:
                       type: string
                     slotCount:
                       default: 0
-                      description: Number of slots.
+                      description: Number of slots that the shard owns.
                       format: int32
                       type: integer
                     slotRanges:
                       default: ''
-                      description: Slots as text, for example `0-5460`.
+                      description: Slot ranges that the shard owns, for example `0-5460`.
                       type: string
                     usedBytes:
                       default: 0
-                      description: Bytes of memory that the primary's data set uses.
+                      description: Memory used by the primary's data set, in bytes. Small changes do not update the status.
                       format: int64
                       type: integer
                   type: object
@@ -1912,68 +1956,68 @@ spec:
                 type: array
               shards:
                 default: 0
-                description: Shards that exist.
+                description: Number of existing shards.
                 format: int32
                 type: integer
               shardsReady:
                 default: ''
-                description: Shards ready and wished, as `3/3`.
+                description: Ready and desired shards, for example `3/3`.
                 type: string
               slots:
                 default:
                   assigned: 0
                   migrating: 0
                   ok: 0
-                description: Slots by what they are.
+                description: Slot counts.
                 properties:
                   assigned:
                     default: 0
-                    description: Slots with an owner, of 16384.
+                    description: Slots that have an owner, out of 16384.
                     format: int32
                     type: integer
                   migrating:
                     default: 0
-                    description: Slots in a running migration.
+                    description: Slots that are being migrated.
                     format: int32
                     type: integer
                   ok:
                     default: 0
-                    description: Slots whose owner answers and serves.
+                    description: Slots whose owner responds and is serving.
                     format: int32
                     type: integer
                 type: object
               targetRevision:
                 default: ''
-                description: Revision that every pod shall have.
+                description: Desired revision of the pods.
                 type: string
               templateVersion:
                 default: 0
-                description: Version of the operator's templates that this cluster's pods are made by.
+                description: Version of the operator's pod template that this cluster uses.
                 format: int32
                 type: integer
               users:
-                description: The users of `spec.auth.users`.
+                description: Status of each user in `spec.auth.users`.
                 items:
-                  description: A user beside `default`.
+                  description: An additional ACL user.
                   properties:
                     appliedRevision:
                       default: ''
-                      description: Revision of the users, once every node has the wished one; empty until then.
+                      description: Revision of the user list, once every node has applied it. Empty until then.
                       type: string
                     name:
                       default: ''
-                      description: Its name.
+                      description: User name.
                       type: string
                   type: object
                 maxItems: 64
                 type: array
               version:
                 default: ''
-                description: Version of the nodes' program; several, apart by commas, while they differ.
+                description: Version of the nodes. A comma-separated list while they differ.
                 type: string
               volumeSize:
                 description: |-
-                  The size that the volumes have asked for, the largest of them; absent without
+                  Largest size requested by the cluster's PersistentVolumeClaims. Absent without
                   `spec.storage`.
                 maxLength: 64
                 type: string
@@ -1983,9 +2027,9 @@ spec:
         title: RedisCluster
         type: object
         x-kubernetes-validations:
-        - message: a cluster's name has at most 40 characters, since pods and services are named after it
+        - message: the name must be at most 40 characters long, because pod and Service names are derived from it
           rule: size(self.metadata.name) <= 40
-        - message: a cluster's name begins with a letter and has no dots, since a Service is named after it
+        - message: the name must start with a letter and contain no dots, because it is used as a Service name
           rule: has(self.status) || self.metadata.name.matches('^[a-z][^.]*$')
         - fieldPath: .spec.storage.size
           message: volumes can grow but not shrink

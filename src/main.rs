@@ -14,13 +14,12 @@ use holdfast::runtime::terminal::exit_code;
 use holdfast::validate::Defaults;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs Redis Clusters on Kubernetes. They scale and are updated without losing a key, and fail
-/// over by themselves.
+/// A Kubernetes operator for Redis Cluster, with online scaling, rolling updates and automatic
+/// failover.
 ///
-/// Replication is asynchronous: a failure can cost the writes of the last moments that no replica
-/// had.
+/// Replication is asynchronous: a failure can lose recent writes that had not reached a replica.
 #[derive(Parser)]
-#[command(name = "holdfast", version, about)]
+#[command(name = "holdfast", version)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -28,61 +27,62 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Keeps the RedisClusters of a Kubernetes; finds its API server as kubectl does.
+    /// Run the operator. It uses the kubeconfig or the pod's service account.
     Run(Box<RunArgs>),
-    /// Tells whether an operator that was given these arguments is at work; what `helm test` runs.
+    /// Check that an operator with these arguments is running. `helm test` runs this.
     Check(Box<RunArgs>),
-    /// Serves a small Kubernetes API on loopback, with the operator inside and nodes as processes.
+    /// Run the operator and its nodes on this computer, with an embedded Kubernetes API.
     #[cfg(feature = "local")]
     Local(holdfast::local::LocalArgs),
-    /// Runs one node; what follows is redis.conf's own: a file, then `--directive value`.
+    /// Run one node. It takes the same arguments as redis-server.
     #[cfg(feature = "local")]
     #[command(disable_help_flag = true)]
     Node {
-        /// A configuration file, and directives that win over it.
+        /// An optional configuration file, then `--directive value` pairs that override it.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Prints the CustomResourceDefinition.
+    /// Print the CustomResourceDefinition.
     Crd,
 }
 
 #[derive(Args)]
 struct RunArgs {
-    /// Namespace whose RedisClusters are kept; may be given more than once.
+    /// Namespace in which to manage RedisClusters. Can be repeated.
     #[arg(long = "watch-namespace", value_name = "NAMESPACE")]
     watch_namespaces: Vec<String>,
-    /// Keeps the RedisClusters of all namespaces.
+    /// Manage RedisClusters in all namespaces.
     #[arg(long, conflicts_with = "watch_namespaces")]
     all_namespaces: bool,
-    /// Image of the nodes where an object names none, REPOSITORY:TAG.
+    /// Default node image, as REPOSITORY:TAG.
     #[arg(long, default_value = concat!("holdfast/node:", env!("CARGO_PKG_VERSION")))]
     node_image: String,
-    /// Name of the Lease by which one operator leads.
+    /// Name of the Lease for leader election.
     #[arg(long, default_value = "holdfast")]
     lease_name: String,
-    /// Namespace of the Lease; default: the one that the credentials belong to.
+    /// Namespace of the Lease. Defaults to the namespace of the credentials.
     #[arg(long)]
     lease_namespace: Option<String>,
-    /// Seconds without a renewal after which another operator may lead.
+    /// Seconds after the last renewal until another operator may take the Lease.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(3..=300))]
     lease_duration_seconds: u64,
-    /// Seconds without a success after which the leader stops by itself.
+    /// Seconds without a successful renewal until the leader steps down.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(2..300))]
     renew_deadline_seconds: u64,
-    /// Seconds between two renewals.
+    /// Seconds between attempts to renew or acquire the Lease.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=60))]
     retry_period_seconds: u64,
-    /// Whether Node objects and their Leases may be read, to prove that a machine is dead.
+    /// Read Node objects to confirm that a Kubernetes node is down.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     node_access: bool,
-    /// Where /metrics, /livez and /readyz are served.
+    /// Address on which to serve /metrics, /livez and /readyz.
     #[arg(long, default_value = "127.0.0.1:8080")]
     http_address: SocketAddr,
-    /// Shape of the log's lines.
+    /// Log format.
     #[arg(long, value_enum, default_value_t = LogFormat::Json)]
     log_format: LogFormat,
-    /// What is logged: error, warn, info, debug, trace, or per target.
+    /// Log level: error, warn, info, debug, trace, or a per-target filter such as
+    /// `holdfast=debug,info`.
     #[arg(long, default_value = "info")]
     log_level: String,
 }
@@ -125,7 +125,7 @@ async fn connect(args: RunArgs) -> Result<(kube::Client, Options), String> {
     let config = kube::Config::infer().await.map_err(kube::Error::InferConfig);
     let client = config
         .and_then(controller::client)
-        .map_err(|e| format!("failed to find the Kubernetes API: {e}"))?;
+        .map_err(|e| format!("failed to load the Kubernetes client configuration: {e}"))?;
     let options = options(args, client.default_namespace())?;
     Ok((client, options))
 }
@@ -133,7 +133,7 @@ async fn connect(args: RunArgs) -> Result<(kube::Client, Options), String> {
 async fn check(args: RunArgs) -> Result<(), String> {
     let (client, options) = connect(args).await?;
     let leader = controller::check(&client, &options).await.map_err(|e| e.to_string())?;
-    println!("RedisClusters can be read, and {leader} leads.");
+    println!("RedisClusters are readable, and {leader} is the leader.");
     Ok(())
 }
 
@@ -142,8 +142,10 @@ async fn run(args: RunArgs) -> Result<(), String> {
     let (stop, stopped) = tokio::sync::watch::channel(false);
     tokio::spawn(async move {
         match wait_for_signal().await {
-            Ok(name) => tracing::info!(signal = name, "A signal asked the operator to stop."),
-            Err(e) => tracing::error!(error = %e, "Signals cannot be received; stopping."),
+            Ok(name) => tracing::info!(signal = name, "Received a signal; shutting down."),
+            Err(e) => {
+                tracing::error!(error = %e, "Failed to install signal handlers; shutting down.")
+            }
         }
         stop.send_replace(true);
     });

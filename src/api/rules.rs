@@ -63,7 +63,7 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Spec,
         cel: "!has(self.persistence) || !has(self.persistence.mode) || \
               self.persistence.mode == 'none' || has(self.storage)",
-        message: "persistence requires spec.storage",
+        message: "persistence needs storage: set spec.storage",
         field_path: Some(".persistence.mode"),
         path: "spec.persistence.mode",
         holds: |new, _| {
@@ -91,7 +91,7 @@ pub const RULES: &[Rule] = &[
               sizes[0].compareTo(sizes[1]) >= 0 || \
               (has(oldSelf.status) && has(oldSelf.status.volumeSize) && \
               sizes[0].compareTo(quantity(oldSelf.status.volumeSize)) >= 0))",
-        message: "the volume size cannot be decreased",
+        message: "volumes can grow but not shrink",
         field_path: Some(".spec.storage.size"),
         path: "spec.storage.size",
         holds: |new, old| {

@@ -7,10 +7,10 @@ use tracing_subscriber::EnvFilter;
 /// Shape of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     #[default]
     Json,
-    /// For people at a terminal.
+    /// Human-readable text.
     Text,
 }
 
@@ -20,8 +20,8 @@ pub enum LogFormat {
 /// # Errors
 /// Tells what is wrong with `level`, or that logging has been started before.
 pub fn start(format: LogFormat, level: &str) -> Result<(), String> {
-    let filter = EnvFilter::try_new(level)
-        .map_err(|e| format!("failed to read the log level {level:?}: {e}"))?;
+    let filter =
+        EnvFilter::try_new(level).map_err(|e| format!("invalid --log-level {level:?}: {e}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let started = match format {
         LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).try_init(),

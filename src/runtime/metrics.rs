@@ -105,61 +105,65 @@ impl Metrics {
     fn register(&mut self) {
         let mut registry = Registry::with_prefix("holdfast");
         let r = &mut registry;
-        r.register("leader", "1 while this process leads", self.leader.clone());
-        r.register("reconciles", "Reconciles of a cluster", self.reconciles.clone());
+        r.register(
+            "leader",
+            "1 if this operator process is the leader, otherwise 0",
+            self.leader.clone(),
+        );
+        r.register("reconciles", "Number of reconciles of a cluster", self.reconciles.clone());
         r.register(
             "reconcile_errors",
-            "Reconciles of a cluster that ended with an error",
+            "Number of failed reconciles of a cluster",
             self.reconcile_errors.clone(),
         );
         r.register(
             "reconcile_seconds",
-            "Seconds that a reconcile took",
+            "Reconcile duration in seconds",
             self.reconcile_seconds.clone(),
         );
         r.register(
             "effects",
-            "Effects tried on Kubernetes and on nodes, by result",
+            "Number of Kubernetes writes and node commands attempted, by kind and result",
             self.effects.clone(),
         );
         r.register(
             "silent_nodes",
-            "Nodes of a cluster that did not answer when last asked",
+            "Number of nodes that did not respond in the last reconcile",
             self.silent_nodes.clone(),
         );
         r.register(
             "slots_assigned",
-            "Slots of a cluster that have an owner",
+            "Number of slots that have an owner",
             self.slots_assigned.clone(),
         );
         r.register(
             "slots_lost",
-            "Slots of a cluster that came back empty, since every copy was gone",
+            "Number of slots reassigned empty because every copy was lost",
             self.slots_lost.clone(),
         );
         r.register(
             "data_losses",
-            "Times that a shard came back with fewer keys, in the life of a cluster",
+            "Number of times a shard came back with fewer keys since the cluster was created",
             self.data_losses.clone(),
         );
         r.register(
             "oom_kills",
-            "Containers that were OOM-killed, in the life of a cluster",
+            "Number of OOM kills since the cluster was created",
             self.oom_kills.clone(),
         );
         r.register(
             "condition",
-            "Conditions of a cluster: 1 true, 0 false, -1 unknown",
+            "Status of a cluster's condition: 1 True, 0 False, -1 Unknown",
             self.conditions.clone(),
         );
         r.register(
             "certificate_expiry_timestamp_seconds",
-            "When the certificate of a cluster with TLS expires",
+            "Expiry of a cluster's TLS certificate, in Unix seconds",
             self.certificate_expiry.clone(),
         );
         r.register(
             "last_success_timestamp_seconds",
-            "When the last reconcile of a cluster ended well",
+            "Time of a cluster's last successful reconcile, in Unix seconds",
             self.last_success.clone(),
         );
         self.registry = Mutex::new(registry);

@@ -43,7 +43,7 @@ pub async fn serve(listener: TcpListener, metrics: Arc<Metrics>) {
                 // Out of file descriptors, most likely; they come back when connections end.
                 tracing::warn!(
                     target: LOG, error = %e,
-                    "A connection to the metrics port was not accepted."
+                    "Failed to accept a connection on the metrics port."
                 );
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
@@ -62,7 +62,7 @@ pub async fn serve(listener: TcpListener, metrics: Arc<Metrics>) {
                 .serve_connection(TokioIo::new(stream), answer)
                 .await;
             if let Err(e) = served {
-                tracing::debug!(target: LOG, error = %e, "A connection to the metrics port broke.");
+                tracing::debug!(target: LOG, error = %e, "A connection on the metrics port failed.");
             }
         });
     }

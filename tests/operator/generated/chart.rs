@@ -1,28 +1,73 @@
-//! The chart fits the program: its copy of the CRD is fresh, and its values are told and checked.
+//! The chart matches the program: its CRD is fresh, and every value is documented and validated.
 //!
-//! Not known here: what helm makes of the templates (`.ci/run` lints and installs the chart).
+//! The comments in `values.yaml` are the source of the schema's descriptions and of the reference
+//! page. Rendering the templates needs Helm, so `.ci/run` does that.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use serde_json::Value;
 
-fn chart(file: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("charts/holdfast").join(file)
-}
+use crate::files::{self, assert_fresh, page, table};
+
+const INTRODUCTION: &str = "\
+These values configure the operator. Clusters are configured in their [RedisCluster](crd.md). The
+chart rejects unknown values. See [Installation](../installation.md) for how to install it.
+
+```sh
+helm upgrade --install holdfast charts/holdfast --namespace holdfast-system --create-namespace \\
+  --set logging.level=debug
+```";
 
 fn read(file: &str) -> String {
-    std::fs::read_to_string(chart(file)).expect(file)
+    files::read(&format!("charts/holdfast/{file}"))
 }
 
 #[test]
 fn the_chart_s_copy_of_the_crd_is_the_one_that_the_program_prints() {
-    let fresh = holdfast::api::crd_yaml().unwrap();
-    if std::env::var_os("UPDATE_EXPECT").is_some() {
-        std::fs::write(chart("files/redisclusters.yaml"), &fresh).unwrap();
+    assert_fresh("charts/holdfast/files/redisclusters.yaml", &holdfast::api::crd_yaml().unwrap());
+}
+
+/// The path of each key in `values.yaml` that has a comment directly above it, with the comment.
+fn comments() -> Vec<(Vec<String>, String)> {
+    let (mut found, mut path, mut comment) = (Vec::new(), Vec::new(), Vec::new());
+    let text = read("values.yaml");
+    for line in text.lines() {
+        let content = line.trim_start();
+        if let Some(text) = content.strip_prefix("# ") {
+            comment.push(text);
+        } else if let Some((key, _)) = content.split_once(':') {
+            path.truncate((line.len() - content.len()) / 2);
+            path.push(key.to_owned());
+            if !comment.is_empty() {
+                found.push((path.clone(), std::mem::take(&mut comment).join(" ")));
+            }
+        }
     }
-    let same = read("files/redisclusters.yaml") == fresh;
-    assert!(same, "stale: UPDATE_EXPECT=1 cargo test -p holdfast --test generated");
+    found
+}
+
+#[test]
+fn the_values_reference_is_fresh() {
+    let values: Value = serde_norway::from_str(&read("values.yaml")).unwrap();
+    let rows = comments().into_iter().map(|(path, comment)| {
+        let default = path.iter().fold(&values, |value, key| &value[key]);
+        let default = default.to_string().replace("\":", "\": ").replace(",\"", ", \"");
+        [format!("`{}`", path.join(".")), format!("`{default}`"), comment]
+    });
+    let text = page("Helm chart values", "charts/holdfast/values.yaml", INTRODUCTION)
+        + &table(["Value", "Default", "Description"], rows);
+    assert_fresh("docs/reference/chart-values.md", &text);
+}
+
+#[test]
+fn the_schema_s_descriptions_are_the_comments_of_the_values() {
+    let mut schema: Value = serde_json::from_str(&read("values.schema.json")).unwrap();
+    for (path, comment) in comments() {
+        let property = path.iter().fold(&mut schema, |schema, key| &mut schema["properties"][key]);
+        assert!(property.is_object(), "values.schema.json lacks {path:?}");
+        property["description"] = comment.into();
+    }
+    assert_fresh("charts/holdfast/values.schema.json", &format!("{schema:#}\n"));
 }
 
 /// Every key of a tree of values, as a path; free-form maps end where the schema says no more.
@@ -62,28 +107,14 @@ fn every_value_has_a_default_and_a_schema() {
 
 #[test]
 fn every_value_is_commented() {
-    let text = read("values.yaml");
-    let lines: Vec<&str> = text.lines().collect();
-    let mut bare = Vec::new();
-    for (number, line) in lines.iter().enumerate() {
-        let indent = line.len() - line.trim_start().len();
-        let is_key = line.trim_start().split_once(':').is_some_and(|(k, _)| !k.contains(' '));
-        if !is_key || line.trim_start().starts_with('#') {
-            continue;
-        }
-        // A comment stands above the key, above the group that it opens or belongs to.
-        let commented = lines[..number]
-            .iter()
-            .rev()
-            .take_while(|l| !l.trim().is_empty())
-            .any(|l| l.trim_start().starts_with('#'));
-        let opens_commented_group = lines.get(number + 1).is_some_and(|next| {
-            next.trim_start().starts_with('#') && next.len() - next.trim_start().len() > indent
-        });
-        if !commented && !opens_commented_group {
-            bare.push(*line);
-        }
-    }
+    let schema: Value = serde_json::from_str(&read("values.schema.json")).unwrap();
+    let mut all = BTreeSet::new();
+    schema_paths(&schema, "", &mut all);
+    let commented = comments().into_iter().map(|(path, _)| format!(".{}", path.join(".")));
+    let commented: BTreeSet<String> = commented.chain([".global".to_owned()]).collect();
+    // A group is documented by its members.
+    let is_group = |path: &String| all.iter().any(|other| other.starts_with(&format!("{path}.")));
+    let bare: Vec<_> = all.difference(&commented).filter(|path| !is_group(path)).collect();
     assert!(bare.is_empty(), "without a comment: {bare:?}");
 }
 

@@ -1,18 +1,13 @@
 //! `crds/redisclusters.yaml` is what the types say, and the samples fit it.
 
-use std::path::PathBuf;
-
 use holdfast::api::{RULES, RedisCluster, crd, crd_yaml};
 use holdfast::validate::{Defaults, validate};
 
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-}
+use crate::files::{assert_fresh, path};
 
 #[test]
 fn the_definition_in_the_repository_is_the_one_that_the_types_make() {
-    let text = crd_yaml().unwrap();
-    expect_test::expect_file![root().join("crds/redisclusters.yaml")].assert_eq(&text);
+    assert_fresh("crds/redisclusters.yaml", &crd_yaml().unwrap());
 }
 
 #[test]
@@ -60,7 +55,7 @@ fn every_sample_is_valid_and_has_no_unknown_field() {
     let schema = serde_json::to_value(crd()).unwrap();
     let schema = &schema["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let mut samples = 0;
-    for entry in std::fs::read_dir(root().join("crds/samples")).unwrap() {
+    for entry in std::fs::read_dir(path("crds/samples")).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
         let value: serde_json::Value = serde_norway::from_str(&text).unwrap();

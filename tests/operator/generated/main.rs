@@ -3,5 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 mod chart;
+mod command_line;
+mod conditions;
 mod crd;
+mod crd_reference;
+mod files;
 mod metrics;

@@ -1,39 +1,43 @@
-//! Metrics are promises: docs/metrics.md tells all of them, and whatever watches uses no others.
+//! `docs/reference/metrics.md` lists every metric, and the alerts and dashboard use no others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::path::PathBuf;
 
 use holdfast::runtime::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics};
 use holdfast_node::admin::{Facts, metrics_text};
 use holdfast_wire::state::{NodeRole, VolumeState};
+use serde_json::Value;
+
+use crate::files::{assert_fresh, page, read, table};
 
 const INTRODUCTION: &str = "\
-# Metrics
+The operator serves `/metrics` on port 8080, and each node on port 9121. Metric names are stable. To
+set up scraping, alerts and the dashboard, see [Monitoring](../monitoring.md).";
 
-Written by `UPDATE_EXPECT=1 cargo test -p holdfast --test generated`. The operator serves its
-own at port 8080, each node at port 9121, both at `/metrics`. With the Prometheus operator the chart
-connects them:
+const OPERATOR: &str = "
+## Operator metrics
 
-```sh
-helm upgrade holdfast charts/holdfast --namespace holdfast-system --reset-then-reuse-values \\
-  --set metrics.serviceMonitor.enabled=true --set metrics.podMonitor.enabled=true \\
-  --set metrics.alerts.enabled=true --set metrics.dashboard.enabled=true
-```
-
-Without it, `charts/holdfast/files` has the alerts and the dashboard as files. Nodes call what
-redis_exporter has, too, by its names, so that dashboards for Redis work; each target carries
-`holdfast_dev_cluster` and `holdfast_dev_shard` from its pod's labels.
-
-![The dashboard's panels while a cluster scales out and loses a pod](dashboard.png)
-
-The dashboard's own queries and layout, drawn from a Prometheus by `tests/operator/alerts/picture.py`;
-Grafana's style differs.
+Metrics about one cluster have the labels `namespace` and `name`. `holdfast_condition` also has
+`condition`, one of the [condition types](conditions.md). `holdfast_effects_total` has `effect` and
+`result`.
 ";
 
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-}
+const NODE: &str = "
+## Node metrics
+
+Metrics that start with `redis_` have the same names as in redis_exporter, so existing Redis
+dashboards work. The chart's PodMonitor adds the labels `holdfast_dev_cluster` and
+`holdfast_dev_shard`.
+";
+
+const ALERTS: &str = "
+## Alerts
+
+The rules are in `charts/holdfast/files/alerts.yaml`. An alert fires when its condition has held for
+the time in the For column.
+";
+
+const STATUS_COMMAND: &str =
+    "kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}";
 
 /// A family of the text format: its type and its help.
 type Families = BTreeMap<String, (String, String)>;
@@ -59,7 +63,7 @@ fn of_operator() -> Families {
     let metrics = Metrics::default();
     let (namespace, name) = ("shop".to_owned(), "cache".to_owned());
     let cluster = ClusterLabels { namespace: namespace.clone(), name: name.clone() };
-    // A family without a member is not told.
+    // A family without a member is not exported.
     metrics.reconciles.get_or_create(&cluster).inc();
     metrics.reconcile_errors.get_or_create(&cluster).inc();
     metrics.silent_nodes.get_or_create(&cluster).set(0);
@@ -76,7 +80,7 @@ fn of_operator() -> Families {
     families(&metrics.text().unwrap())
 }
 
-/// Those of a replica in a cluster: it tells all that a primary does, and more.
+/// Those of a replica in a cluster: it exports all that a primary does, and more.
 fn of_node() -> Families {
     let mut facts = Facts { volume: Some(VolumeState::default()), ..Facts::default() };
     facts.health.cluster_enabled = true;
@@ -84,24 +88,45 @@ fn of_node() -> Families {
     families(&metrics_text(facts).unwrap())
 }
 
-fn table(families: &Families) -> String {
-    let mut text = "\n| Name | Type | What |\n|---|---|---|\n".to_owned();
-    for (name, (kind, help)) in families {
-        // The text format adds this to the name of what only grows.
+fn metrics_table(families: &Families) -> String {
+    let rows = families.iter().map(|(name, (kind, help))| {
+        // The exposition format appends this to a counter's name.
         let suffix = if kind == "counter" { "_total" } else { "" };
-        writeln!(text, "| `{name}{suffix}` | {kind} | {} |", help.trim_end_matches('.')).unwrap();
-    }
-    text
+        [format!("`{name}{suffix}`"), kind.clone(), help.trim_end_matches('.').to_owned()]
+    });
+    table(["Name", "Type", "Description"], rows)
+}
+
+fn alerts_table() -> String {
+    let file: Value = serde_norway::from_str(&read("charts/holdfast/files/alerts.yaml")).unwrap();
+    let groups = file["groups"].as_array().unwrap();
+    let rules = groups.iter().flat_map(|group| group["rules"].as_array().unwrap());
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let rows = rules.map(|rule| {
+        let notes = &rule["annotations"];
+        let meaning = format!("{} {}", text(&notes["summary"]), text(&notes["description"]))
+            .replace("{{ $labels.namespace }}/{{ $labels.name }}", "CLUSTER")
+            .replace(STATUS_COMMAND, "`kubectl holdfast status`")
+            .replace("{{ $labels.pod }}", "POD")
+            .replace("{{ $value | humanize1024 }}B", "N bytes")
+            .replace("docs/troubleshooting.md", "[Troubleshooting](../troubleshooting.md)");
+        assert!(!meaning.contains("{{"), "an unknown template in {meaning:?}");
+        let name = format!("`{}`", text(&rule["alert"]));
+        [name, text(&rule["labels"]["severity"]), text(&rule["for"]), meaning]
+    });
+    table(["Alert", "Severity", "For", "Meaning and remedy"], rows)
 }
 
 #[test]
 fn every_metric_stands_in_the_docs() {
-    let mut text = INTRODUCTION.to_owned();
-    text += "\n## The operator's\n";
-    text += &table(&of_operator());
-    text += "\n## A node's\n";
-    text += &table(&of_node());
-    expect_test::expect_file![root().join("docs/metrics.md")].assert_eq(&text);
+    let text = page("Metrics and alerts", "the metric registries and the alerts", INTRODUCTION)
+        + OPERATOR
+        + &metrics_table(&of_operator())
+        + NODE
+        + &metrics_table(&of_node())
+        + ALERTS
+        + &alerts_table();
+    assert_fresh("docs/reference/metrics.md", &text);
 }
 
 /// Words of a text that are names of metrics by their beginning.
@@ -118,29 +143,28 @@ fn names_in(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn alerts_and_dashboards_use_only_what_is_told() {
-    let mut told = BTreeSet::new();
+fn alerts_and_dashboards_use_only_exported_metrics() {
+    let mut exported = BTreeSet::new();
     for (name, (kind, _)) in of_operator().into_iter().chain(of_node()) {
         match kind.as_str() {
-            "counter" => told.insert(format!("{name}_total")),
-            "histogram" => told.insert(format!("{name}_bucket")),
-            _ => told.insert(name),
+            "counter" => exported.insert(format!("{name}_total")),
+            "histogram" => exported.insert(format!("{name}_bucket")),
+            _ => exported.insert(name),
         };
     }
     for file in ["alerts.yaml", "dashboard.json"] {
-        let text =
-            std::fs::read_to_string(root().join("charts/holdfast/files").join(file)).unwrap();
+        let text = read(&format!("charts/holdfast/files/{file}"));
         let used = names_in(&text);
         assert!(used.len() >= 5, "{file} uses hardly any metric: {used:?}");
-        let unknown: Vec<_> = used.difference(&told).collect();
-        assert!(unknown.is_empty(), "{file} uses {unknown:?}, which nobody tells");
+        let unknown: Vec<_> = used.difference(&exported).collect();
+        assert!(unknown.is_empty(), "{file} uses {unknown:?}, which nothing exports");
     }
 }
 
 #[test]
 fn every_alert_has_a_test() {
-    let alerts = std::fs::read_to_string(root().join("charts/holdfast/files/alerts.yaml")).unwrap();
-    let tests = std::fs::read_to_string(root().join("tests/operator/alerts/alerts.yaml")).unwrap();
+    let alerts = read("charts/holdfast/files/alerts.yaml");
+    let tests = read("tests/operator/alerts/alerts.yaml");
     for line in alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         let fires = format!("alertname=\"{line}\",alertstate=\"firing\"}})'\n        exp_samples");
         assert!(tests.contains(&fires), "tests/operator/alerts/alerts.yaml never sees {line} fire");

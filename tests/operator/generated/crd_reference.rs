@@ -1,0 +1,188 @@
+//! `docs/reference/crd.md`, generated from the CRD's schema and validation rules.
+
+use holdfast::api::{self, RULES, crd};
+use serde_json::Value;
+
+use crate::files::{assert_fresh, page, prose, table};
+
+const INTRODUCTION: &str = "\
+A `RedisCluster` (short name `rdc`) describes one cluster. Only `spec.shards` is required:
+
+```yaml
+apiVersion: holdfast.dev/v1alpha1
+kind: RedisCluster
+metadata:
+  name: cache
+spec:
+  shards: 3
+```
+
+`kubectl explain rediscluster.spec` shows the same descriptions as this page, and `crds/samples` has
+more examples. `kubectl scale` changes `spec.shards`. In the descriptions, `<name>` is the name of the
+RedisCluster.
+
+Contents: [spec](#spec), [validation rules](#validation-rules), [annotations](#annotations),
+[status](#status).";
+
+/// Fields whose types Kubernetes defines and documents.
+const KUBERNETES_TYPES: [(&str, &str); 5] = [
+    ("affinity", "Affinity"),
+    ("clients", "NetworkPolicyPeer"),
+    ("conditions", "Condition"),
+    ("tolerations", "Toleration"),
+    ("topologySpreadConstraints", "TopologySpreadConstraint"),
+];
+
+/// The annotations that the operator reads from a RedisCluster.
+const ANNOTATIONS: [(&str, &str); 8] = [
+    (api::ANNOTATION_RESTART, "Any text. Each change triggers a rolling restart."),
+    (
+        api::ANNOTATION_APPROVED,
+        "The value of `status.targetRevision`. Approves the switchovers of a supervised update.",
+    ),
+    (
+        api::ANNOTATION_FAILOVER,
+        "A pod name. Makes that pod the primary of its shard. The operator removes it when done.",
+    ),
+    (
+        api::ANNOTATION_CHOSEN,
+        "Written by the operator: a comma-separated list of the primaries that you chose. \
+         `spec.failover.failback` does not move them.",
+    ),
+    (
+        api::ANNOTATION_FENCED,
+        "A JSON list of pod names. These pods are not replaced or removed, and a fenced primary \
+         switches over to a replica.",
+    ),
+    (
+        api::ANNOTATION_REBALANCE,
+        "Any text. Distributes the slots evenly, regardless of `spec.rebalance.policy` and \
+         `tolerancePercent`. The operator removes it when done.",
+    ),
+    (
+        api::ANNOTATION_EVICT,
+        "A size such as `256Mi`. Lets `maxmemory` be lowered to that size even if the nodes must \
+         then evict keys or reject writes.",
+    ),
+    (
+        api::ANNOTATION_ACKNOWLEDGED,
+        "An RFC 3339 time. Incidents up to then no longer keep the DataLost and OOMKilled \
+         conditions True.",
+    ),
+];
+
+fn kubernetes_type(field: &str) -> Option<&'static str> {
+    KUBERNETES_TYPES.iter().find(|(name, _)| *name == field).map(|(_, kind)| *kind)
+}
+
+/// The object inside a field that gets a section of its own, and the suffix of its path.
+fn nested<'a>(field: &str, schema: &'a Value) -> Option<(&'a Value, &'static str)> {
+    let (object, suffix) = schema.get("items").map_or((schema, ""), |items| (items, "[]"));
+    (kubernetes_type(field).is_none() && object["properties"].is_object())
+        .then_some((object, suffix))
+}
+
+fn type_name(path: &str, field: &str, schema: &Value) -> String {
+    if let Some(items) = schema.get("items") {
+        format!("list of {}", type_name(path, field, items))
+    } else if let Some(values) = schema.get("additionalProperties") {
+        format!("map of {}", type_name(path, field, values))
+    } else if let Some(kind) = kubernetes_type(field) {
+        format!("Kubernetes `{kind}`")
+    } else if schema["properties"].is_object() {
+        let anchor = path.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+        format!("[object](#{anchor})")
+    } else {
+        schema["type"].as_str().unwrap_or("integer or string").to_owned()
+    }
+}
+
+fn code(value: &Value) -> String {
+    match value.as_str() {
+        Some(text) if !text.is_empty() => format!("`{text}`"),
+        _ => format!("`{value}`"),
+    }
+}
+
+fn constraints(schema: &Value) -> Vec<String> {
+    let bounds = [
+        ("minimum", "maximum", ""),
+        ("minLength", "maxLength", " characters"),
+        ("minItems", "maxItems", " items"),
+        ("minProperties", "maxProperties", " entries"),
+    ];
+    let range = |(min, max, unit): (&str, &str, &str)| {
+        Some(match (schema[min].as_f64(), schema[max].as_f64()) {
+            (Some(min), Some(max)) if max <= min => format!("exactly {min}"),
+            (Some(min), Some(max)) => format!("{min} to {max}{unit}"),
+            (Some(min), None) => format!("at least {min}{unit}"),
+            (None, max) => format!("at most {}{unit}", max?),
+        })
+    };
+    let mut all: Vec<String> = bounds.into_iter().filter_map(range).collect();
+    if let Some(values) = schema["enum"].as_array() {
+        let values = values.iter().filter(|value| !value.is_null()).map(code);
+        all.push(format!("one of {}", Vec::from_iter(values).join(", ")));
+    }
+    all.extend(schema.get("pattern").map(|pattern| format!("matches {}", code(pattern))));
+    let of_items = schema.get("items").map(constraints).unwrap_or_default();
+    all.extend(of_items.iter().map(|constraint| format!("each {constraint}")));
+    all
+}
+
+fn row(parent: &Value, path: &str, field: &str) -> [String; 4] {
+    let schema = &parent["properties"][field];
+    let is_required = parent["required"].as_array().is_some_and(|all| all.contains(&field.into()));
+    let default = match schema.get("default").filter(|value| !value.is_object()) {
+        _ if is_required => "required".to_owned(),
+        value => value.map(code).unwrap_or_default(),
+    };
+    let mut description = schema["description"].as_str().expect(field).to_owned();
+    let constraints = constraints(schema);
+    if !constraints.is_empty() {
+        description += &format!(" _Validation:_ {}.", constraints.join("; "));
+    }
+    let kind = type_name(&format!("{path}.{field}"), field, schema);
+    [format!("`{field}`"), kind, default, description]
+}
+
+/// The table of one object's fields, followed by a section for each object inside it.
+fn section(path: &str, description: &Value, object: &Value) -> String {
+    let fields = object["properties"].as_object().unwrap();
+    let level = if path.contains('.') { "###" } else { "##" };
+    let mut text = format!("\n{level} `{path}`\n\n{}\n", prose(description.as_str().expect(path)));
+    let rows = fields.keys().map(|field| row(object, path, field));
+    text += &if path.starts_with("status") {
+        // The operator writes the status, so its defaults say nothing.
+        let rows = rows.map(|[field, kind, _, description]| [field, kind, description]);
+        table(["Field", "Type", "Description"], rows)
+    } else {
+        table(["Field", "Type", "Default", "Description"], rows)
+    };
+    for (field, schema) in fields {
+        if let Some((inner, suffix)) = nested(field, schema) {
+            text += &section(&format!("{path}.{field}{suffix}"), &schema["description"], inner);
+        }
+    }
+    text
+}
+
+#[test]
+fn the_crd_reference_is_fresh() {
+    let crd = serde_json::to_value(crd()).unwrap();
+    let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
+    let part = |name: &str| section(name, &root[name]["description"], &root[name]);
+    let mut text = page("RedisCluster API", "src/api", INTRODUCTION) + &part("spec");
+    text += "\n## Validation rules\n\n\
+             The API server rejects an object or an edit that breaks one of these rules. The \
+             operator checks\nsizes, directives and ACL rules itself, and reports errors in the \
+             [Ready condition](conditions.md#ready)\nwith the reason `InvalidSpec`.\n";
+    let rules = RULES.iter().map(|rule| [format!("`{}`", rule.path), rule.message.to_owned()]);
+    text += &table(["Field", "Message"], rules);
+    text += "\n## Annotations\n\n\
+             These annotations on a RedisCluster request operations. The \
+             [kubectl plugin](plugin.md) sets most\nof them for you.\n";
+    let annotations = ANNOTATIONS.map(|(name, effect)| [format!("`{name}`"), effect.to_owned()]);
+    text += &table(["Annotation", "Value and effect"], annotations);
+    assert_fresh("docs/reference/crd.md", &(text + &part("status")));
+}
