@@ -16,12 +16,12 @@ use crate::plan::{are_too_uneven, even_shares};
 use crate::resources::revision;
 use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, validate_partially};
 
-/// What a source gives in a second while clients write, in bytes; see docs/measurements.md.
+/// Bytes a second that a source sends while clients write; see docs/development/benchmarks.md.
 const BYTES_A_SECOND: u64 = 20 << 20;
 /// The same where it may use two processors at most (ADR 29).
 const THROTTLED_BYTES_A_SECOND: u64 = 5 << 20;
 
-/// What it takes to replace an empty pod; see docs/measurements.md.
+/// What it takes to replace an empty pod; see docs/development/benchmarks.md.
 const SECONDS_A_POD: u64 = 3;
 /// What a new pod gets of its shard's data in a second: a guess, a quarter of what a start reads.
 const COPIED_BYTES_A_SECOND: u64 = 100 << 20;

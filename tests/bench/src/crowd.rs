@@ -2,7 +2,7 @@
 //!
 //! One client asks for a small value, one request after the other, alone and beside the crowd: its
 //! latency and the server's memory are shown for both. Not known here: what is too much;
-//! docs/measurements.md keeps the figures.
+//! docs/development/benchmarks.md keeps the figures.
 
 use std::io::Write;
 use std::net::TcpStream;

@@ -12,7 +12,7 @@
 //! The server runs on one core and the load on another, both servers are primaries of the same
 //! 5,461 slots, and a run of ours is followed by one of the peer's: a noisy neighbour hits both.
 //! Figures are medians over the runs. A command that a server does not know is shown as missing.
-//! Not known here: what a good figure is; docs/measurements.md keeps them.
+//! Not known here: what a good figure is; docs/development/benchmarks.md keeps them.
 
 mod churn;
 mod client;

@@ -9,7 +9,7 @@
 //! episode every acknowledged write is looked for. The table shows acknowledged and lost writes,
 //! the time from the first to the last loss, the silence of the shard beside that of the untouched
 //! ones, and when failure and election were in the logs. Needs root, `unshare`, `setpriv`, `ip` and
-//! `nft`. Not known here: what a good figure is; docs/measurements.md keeps them.
+//! `nft`. Not known here: what a good figure is; docs/development/benchmarks.md keeps them.
 
 mod alarms;
 mod client;

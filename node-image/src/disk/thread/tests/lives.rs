@@ -1,5 +1,5 @@
 //! The disk's simulator: the real disk thread, set and loader live one life after the other over
-//! the same files, and each life ends in a crash (docs/simulator.md).
+//! the same files, and each life ends in a crash (docs/development/simulator.md).
 //!
 //! D1: a start needs no help, and finds every write that was called synced (after a kill of the
 //! process: written), of the others a beginning,
