@@ -1,6 +1,6 @@
 //! The `has-data` mark: a small durable file that says "this node has held data".
 //!
-//! A node that owns slots and comes back without data must not serve (node.md, "Lame boot"). It
+//! A node that owns slots and comes back without data must not serve. It
 //! can know that only from the mark, so the mark must be durable before the first write after
 //! being empty is acknowledged:
 //!

@@ -16,7 +16,7 @@ use crate::servers::{Program, SLOTS_END, Server};
 use crate::workloads::{Keys, Random};
 
 const PIPELINE: usize = 16;
-/// The limit that node.md promises to get by with.
+/// The memory limit that the node must survive, relative to its memory at rest.
 const LIMIT_TIMES: f64 = 1.1;
 
 /// Measures once with so many bytes of data, half of which move.

@@ -1,7 +1,7 @@
 //! The object is edited in every way that its schema suggests (`tests/operator/edits`).
 //!
 //! An edit goes through the embedded API, and what that admits through the planner and the model.
-//! Four oracles judge (testing.md):
+//! Four oracles judge:
 //!
 //! 1. what the object says is what pods and nodes have;
 //! 2. the same object gives the same state, whatever came before it;
