@@ -14,6 +14,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_wire::state::{NodeRole, VolumeState};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -21,13 +22,13 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 
-pub use self::health::Health;
 use self::health::Verdict;
-pub use self::metrics::render as metrics_text;
 use crate::config::Name;
-use crate::event_loop::listen_at;
-use crate::shared::Shared;
-use holdfast_wire::state::{NodeRole, VolumeState};
+use crate::messages::shared::Shared;
+use crate::server::accept::listen_at;
+
+pub use self::health::Health;
+pub use self::metrics::render as metrics_text;
 
 /// Connections served at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 64;

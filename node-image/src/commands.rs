@@ -22,7 +22,6 @@ pub mod bitmap;
 mod blocking_list;
 pub mod client;
 pub mod cluster;
-pub mod cluster_reply;
 pub mod command;
 pub mod commandlog;
 pub mod config;
@@ -37,7 +36,6 @@ pub mod hash;
 pub mod holdfast;
 pub mod hyperloglog;
 pub mod info;
-mod keyspace;
 pub mod latency;
 pub mod list;
 pub mod manual;
@@ -46,14 +44,12 @@ pub mod migrate;
 mod parse;
 pub mod persistence;
 pub mod pubsub;
-pub mod renamed;
 pub mod replication;
 mod sample;
 pub mod scripting;
 pub mod server;
 pub mod set;
 pub mod sorted_set;
-pub mod spec;
 pub mod stream;
 pub mod string;
 pub mod table;
@@ -64,10 +60,15 @@ use std::borrow::Cow;
 
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::clients::ClientId;
-use crate::core::Core;
-use crate::notify::EventClass;
-pub use spec::{Categories, Command, Flags, Group, KeySpec, KeyUse};
+use crate::engine::clients::{self, ClientId};
+use crate::engine::core::Core;
+use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::local_writes;
+
+pub use crate::engine::dispatch::spec::{Categories, Command, Flags, Group, KeySpec, KeyUse};
+
+#[doc(hidden)]
+pub use crate::compat::commands::*;
 
 /// A command's code.
 pub type Execute = fn(&mut Ctx<'_>, &[&[u8]]) -> Result<Outcome, CommandError>;
@@ -218,7 +219,7 @@ impl Ctx<'_> {
     /// Like [`Ctx::touched`], in another database.
     pub fn touched_in(&mut self, db: usize, key: &[u8]) {
         if self.origin == Origin::Client {
-            crate::replication::own_keys::note(self.core, db, key);
+            local_writes::note(self.core, db, key);
         }
         self.core.touched(db, key);
     }
@@ -227,13 +228,13 @@ impl Ctx<'_> {
     /// their consumers were given. WATCH and CLIENT TRACKING hear nothing, as in Redis.
     pub fn touched_inside(&mut self, key: &[u8]) {
         if self.origin == Origin::Client {
-            crate::replication::own_keys::note(self.core, self.db, key);
+            local_writes::note(self.core, self.db, key);
         }
         self.core.touched_inside(self.db, key);
     }
 
     /// Tells who listens to keyspace notifications what happened to a key, with the event's name
-    /// as Redis documents it; comes behind the change. See [`crate::notify`].
+    /// as Redis documents it; comes behind the change. See [`crate::engine::keyspace::notify`].
     pub fn notify(&mut self, class: EventClass, event: &str, key: &[u8]) {
         self.notify_in(self.db, class, event, key);
     }
@@ -261,7 +262,7 @@ impl Ctx<'_> {
 
     /// Where the client came in.
     pub fn door(&self) -> holdfast_cluster::Door {
-        self.core.clients.get(self.client).map(crate::clients::Client::door).unwrap_or_default()
+        self.core.clients.get(self.client).map(clients::Client::door).unwrap_or_default()
     }
 
     /// True for a replica's own work (stream) and for loading: nothing expires by itself then.

@@ -2,16 +2,21 @@
 //!
 //! [`table`] says once what there is; [`file`] reads and rewrites redis.conf's format. A [`Config`]
 //! is immutable once published: the core makes a new one for each CONFIG SET, and every thread
-//! sees the newest through [`crate::shared::Shared`]. Not known here: what a directive brings
-//! about, except for secrets, which are read from the files that the directives name.
+//! sees the newest through [`crate::messages::shared::Shared`]. Not known here: what a directive
+//! brings about, except for secrets, which are read from the files that the directives name.
 
+pub(crate) mod cpu_affinity;
 pub mod file;
 pub mod kinds;
+pub mod logging;
+pub mod open_files;
+pub mod renamed;
 pub mod table;
 
 use std::path::PathBuf;
 
-use crate::commands::renamed::Renamed;
+use renamed::Renamed;
+
 pub use kinds::Kind;
 pub use table::{Directive, Name, TABLE};
 
@@ -69,7 +74,7 @@ pub struct Config {
     pub renamed: Renamed,
     /// The file it was read from, absolute.
     pub path: Option<PathBuf>,
-    /// What the peers' password is made from (`acl/mounted.rs`).
+    /// What the peers' password is made from (`engine/acl/mounted.rs`).
     pub peer_secret: Option<String>,
 }
 

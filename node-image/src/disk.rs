@@ -8,33 +8,37 @@
 //!
 //! Not known here: the format of what is written.
 
-pub mod durable;
+pub mod aof_files;
+pub mod batch_writer;
 pub mod encoder;
-pub mod form;
 pub mod journal;
-pub mod keeper;
+pub mod load;
 pub mod lock;
 pub mod log_reader;
-pub mod snapshot;
+pub mod nodes_conf;
+pub mod snapshot_format;
 pub mod spool;
 mod start;
 pub mod status;
 pub mod thread;
 
-pub(crate) use start::start_all;
-pub use start::{start, start_keeper};
-
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use crate::aof;
-use crate::aof::scribe::Batch;
-use crate::aof::set::{AofNames, AofSet};
 use crate::config::{Config, Name};
-use crate::core::Core;
-use crate::latency::Event;
-use crate::replication;
+use crate::engine::core::Core;
+use crate::engine::persistence;
+use crate::engine::replication::{self, sync};
+use crate::engine::stats::latency::events::Event;
+use aof_files::{AofNames, AofSet};
+use batch_writer::Batch;
+
+pub(crate) use start::start_all;
+pub use start::{start, start_keeper};
+
+#[doc(hidden)]
+pub use crate::compat::disk::*;
 
 /// When appended bytes are made durable (`appendfsync`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -259,48 +263,52 @@ pub fn fence_path(config: &Config) -> PathBuf {
 /// The core's ear for disk thread and encoders.
 pub fn on_message(core: &mut Core, message: FromDisk) {
     match message {
-        FromDisk::Written { offset } => aof::on_written(core, offset),
+        FromDisk::Written { offset } => persistence::on_written(core, offset),
         FromDisk::Begun => core.persistence.on_begun(),
-        FromDisk::Synced { offset } => aof::on_synced(core, offset),
+        FromDisk::Synced { offset } => persistence::on_synced(core, offset),
         FromDisk::Took { event, time } => core.latency.note(event, core.now_ms, time),
         FromDisk::WriteRefused(error) => core.persistence.on_write_refused(error),
         FromDisk::WriteResumed => core.persistence.on_write_resumed(),
-        FromDisk::SyncFailed(error) => aof::on_sync_failed(core, error),
+        FromDisk::SyncFailed(error) => persistence::on_sync_failed(core, error),
         FromDisk::LogPiece { run, piece } => replication::from_file::on_piece(core, run, piece),
         FromDisk::Spooled => {}
-        FromDisk::Vanished => aof::on_vanished(core),
-        FromDisk::Marked { has_data } => aof::mark::on_marked(core, has_data),
-        FromDisk::Condemned(result) => aof::on_condemned(core, result),
-        FromDisk::MarkFailed(error) => aof::mark::on_mark_failed(core, error),
+        FromDisk::Vanished => persistence::on_vanished(core),
+        FromDisk::Marked { has_data } => persistence::data_marker::on_marked(core, has_data),
+        FromDisk::Condemned(result) => persistence::on_condemned(core, result),
+        FromDisk::MarkFailed(error) => persistence::data_marker::on_mark_failed(core, error),
         FromDisk::RewriteEnded { attempt, result } => {
-            aof::on_rewrite_ended(core, attempt, result);
+            persistence::on_rewrite_ended(core, attempt, result);
         }
         FromDisk::Sizes { bytes, base_bytes } => core.persistence.on_sizes(bytes, base_bytes),
         FromDisk::SnapshotPiece { run, bytes, is_part } => {
-            snapshot::on_piece(core, run, bytes, is_part);
+            persistence::snapshot::on_piece(core, run, bytes, is_part);
         }
         FromDisk::SnapshotEnded { run, result, file } => {
-            snapshot::on_ended(core, run, result, file);
+            persistence::snapshot::on_ended(core, run, result, file);
         }
-        FromDisk::Published { run, result } => aof::save::on_published(core, run, result),
+        FromDisk::Published { run, result } => persistence::save::on_published(core, run, result),
     }
 }
 
 /// Tells the owners of a snapshot how it ended.
-fn dispatch_end(
+pub(crate) fn dispatch_end(
     core: &mut Core,
     run: u64,
-    purpose: snapshot::Purpose,
+    purpose: persistence::snapshot::Purpose,
     result: Result<u64, String>,
 ) {
     if let Ok(bytes) = result
-        && !matches!(purpose, snapshot::Purpose::Sync)
+        && !matches!(purpose, persistence::snapshot::Purpose::Sync)
     {
-        aof::on_file_written(core, bytes);
+        persistence::on_file_written(core, bytes);
     }
     match purpose {
-        snapshot::Purpose::Save(save) => aof::save::on_encoded(core, run, save, result),
-        snapshot::Purpose::Rewrite { temporary } => aof::on_base(core, temporary, result),
-        snapshot::Purpose::Sync => replication::on_snapshot_ended(core, run, result),
+        persistence::snapshot::Purpose::Save(save) => {
+            persistence::save::on_encoded(core, run, save, result);
+        }
+        persistence::snapshot::Purpose::Rewrite { temporary } => {
+            persistence::on_base(core, temporary, result);
+        }
+        persistence::snapshot::Purpose::Sync => sync::on_snapshot_ended(core, run, result),
     }
 }

@@ -3,77 +3,43 @@
 //! This crate is the shell around three values that know no I/O: the store (`holdfast-store`), the
 //! cluster protocol (`holdfast-cluster`) and the wire formats (`holdfast-wire`). In reading order:
 //!
-//! - [`start`]: from arguments to running threads; [`config`], [`shared`], [`messages`]
-//! - [`event_loop`]: one turn of the core; [`core`]: what a core is; [`clients`], [`output`],
-//!   [`client_memory`]; [`transport`] and [`tls`]: connections in the clear and secured
-//! - [`execute`]: from a request to a reply; [`commands`]: the table and each command;
-//!   [`keys`], [`blocked`], [`watch`], [`pause`]; [`pubsub`], [`notify`],
-//!   [`tracking`], [`monitor`], [`oom_score`]
-//! - [`scripts`]: Lua, and what its scripts may reach
-//! - [`effect_log`]: what changed, for [`replication`], [`aof`] and [`migration`]
-//! - the other threads: [`bus`], [`disk`], [`admin`]; the control port is served by the bus thread
-//! - [`open_files`]: how many connections there may be; `processors`: where threads may run
-//! - the end: [`shutdown`]
-//! - programs of their own: [`check`] for files, [`cli`] for people
+//! - [`cli::start`]: from arguments to running threads; [`config`], [`messages::shared`],
+//!   [`messages`]
+//! - [`server`]: one turn of the core; [`engine::core`]: what a core is; [`engine::clients`],
+//!   [`engine::clients::output`], [`engine::clients::memory`]; [`net::transport`] and [`net::tls`]:
+//!   connections in the clear and secured
+//! - [`engine::dispatch`]: from a request to a reply; [`commands`]: the table and each command;
+//!   [`engine::dispatch::keys`], [`engine::clients::blocked`], [`engine::clients::watch`],
+//!   [`engine::clients::pause`]; [`engine::clients::pubsub`], [`engine::keyspace::notify`],
+//!   [`engine::clients::tracking`], [`engine::clients::monitor`], [`engine::oom_score`]
+//! - [`engine::scripting`]: Lua, and what its scripts may reach
+//! - [`base::effect_log`]: what changed, for [`engine::replication`], [`engine::persistence`] and
+//!   [`engine::migration`]
+//! - the other threads: [`cluster_bus`], [`disk`], [`admin`]; the control port is served by the bus
+//!   thread
+//! - [`config::open_files`]: how many connections there may be; `processors`: where threads may run
+//! - the end: [`engine::shutdown`]
+//! - programs of their own: [`cli::check`] for files, [`cli::client`] for people
 
-pub mod acl;
 pub mod admin;
-mod allocator;
-pub mod aof;
-pub mod blocked;
-pub mod bus;
-pub mod check;
+pub mod base;
 pub mod cli;
-pub mod client_memory;
-pub mod clients;
-pub mod clock;
-pub mod command_log;
+pub mod cluster_bus;
 pub mod commands;
+mod compat;
 pub mod config;
-pub mod control;
-pub mod core;
-pub mod defrag;
 pub mod disk;
-pub mod effect_log;
-pub mod event_loop;
-pub mod eviction;
-pub mod execute;
-mod expired;
-mod follow;
-pub mod functions;
-pub mod keys;
-pub mod latency;
-pub mod leave;
-pub mod logging;
-pub mod memory;
+pub mod engine;
+pub mod lua;
 pub mod messages;
-pub mod migration;
-pub mod monitor;
-pub mod notify;
-pub mod observed;
-pub mod oom_score;
-pub mod open_files;
-pub mod output;
-mod pace;
-pub mod pause;
-mod processors;
-pub mod pubsub;
-pub mod replication;
-pub mod resolver;
-pub mod scripts;
-pub mod shared;
-pub mod shutdown;
-pub mod slot_stats;
-pub mod start;
-pub mod stats;
-pub mod tls;
-pub mod tracking;
-pub mod transport;
-pub mod waiting;
-pub mod watch;
+pub mod net;
+pub mod server;
 
-pub use allocator::Allocator;
-pub use start::main_with_args;
+pub use base::allocator::Allocator;
+pub use cli::start::main_with_args;
+
+#[doc(hidden)]
+pub use crate::compat::root::*;
 
 /// The version of Redis whose dialect is spoken; clients choose features by it.
 pub const REDIS_VERSION: &str = "7.2.4";

@@ -2,8 +2,13 @@
 //!
 //! Each thread has a mailbox: core, bus, disk, keeper of nodes.conf. A message is moved, never
 //! shared; nobody waits for an answer: it comes as a message of its own. The vocabulary of a thread
-//! lives with the thread ([`crate::bus`], [`crate::disk`]), the envelopes are here. Not known here:
-//! what the messages bring about.
+//! lives with the thread ([`crate::cluster_bus`], [`crate::disk`]), the envelopes are here. Not
+//! known here: what the messages bring about.
+
+pub mod cluster_reply;
+pub(crate) mod flow_control;
+pub(crate) mod pubsub;
+pub mod shared;
 
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -11,19 +16,20 @@ use std::sync::mpsc;
 use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::{AnswerToken, CommandError};
+use crate::engine::acl::mounted;
 
-pub use crate::bus::{FromBus, ToBus};
-pub use crate::disk::{FromDisk, ToDisk};
+#[doc(hidden)]
+pub use crate::compat::messages::*;
 
 /// Writes a promised reply in the client's dialect.
 pub type WriteReply = Box<dyn FnOnce(&mut ReplyBuf) + Send>;
 
 /// What the core is told.
 pub enum ToCore {
-    /// From the bus thread; goes to [`crate::bus::on_message`].
-    Bus(FromBus),
+    /// From the bus thread; goes to [`crate::engine::cluster::on_message`].
+    Bus(crate::cluster_bus::FromBus),
     /// From the disk thread; goes to [`crate::disk::on_message`].
-    Disk(FromDisk),
+    Disk(crate::disk::FromDisk),
     /// The reply to a request whose handler ended with `Outcome::Promised`.
     Answer {
         /// Which reply.
@@ -31,9 +37,9 @@ pub enum ToCore {
         /// The reply, or the error.
         reply: Result<WriteReply, CommandError>,
     },
-    /// A mounted file has changed; goes to [`crate::acl::mounted::on_change`].
-    Mounted(crate::acl::mounted::Change),
-    /// SIGTERM or SIGINT; goes to [`crate::shutdown::on_signal`].
+    /// A mounted file has changed; goes to [`crate::engine::acl::mounted::on_change`].
+    Mounted(mounted::Change),
+    /// SIGTERM or SIGINT; goes to [`crate::engine::shutdown::on_signal`].
     Signal {
         /// SIGINT.
         is_interrupt: bool,

@@ -5,9 +5,9 @@
 use holdfast_wire::state::{BootState, NodeRole, NodeState};
 
 use super::{Facts, Health};
-use crate::clock::unix_ms;
-use crate::shared::Shared;
-use crate::stats::Gauge;
+use crate::base::clock::unix_ms;
+use crate::base::stats::Gauge;
+use crate::messages::shared::Shared;
 
 /// A look at everything, now.
 pub(super) fn of(shared: &Shared) -> Facts {

@@ -1,17 +1,17 @@
 //! ACL: users, their rules, and what was refused.
 //!
-//! Not known here: what rules mean (see [`crate::acl`]).
+//! Not known here: what rules mean (see [`crate::engine::acl`]).
 
 mod show;
 mod table;
-
-pub use table::COMMANDS;
 
 use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
 use super::{CommandError, Ctx, Outcome};
-use crate::acl::{self, Denied, User};
+use crate::engine::acl::{self, Denied, User};
+
+pub use table::COMMANDS;
 
 fn setuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let name = args.get(2).copied().unwrap_or_default();

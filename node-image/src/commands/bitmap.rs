@@ -3,9 +3,9 @@
 mod basic;
 mod field;
 
-use super::spec::KeyUse;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
+use crate::engine::dispatch::spec::KeyUse;
 
 const BITMAP: Command = Command { group: Group::Bitmap, ..Command::BLANK };
 

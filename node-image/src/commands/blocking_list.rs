@@ -10,10 +10,10 @@ use std::collections::HashSet;
 
 use holdfast_store::list::End;
 
-use super::keyspace::Ended;
 use super::list::ends::{PopMany, end, move_element, notify_taken, pop_name, take};
 use super::parse::deadline_ms;
 use super::{Block, CommandError, Ctx, Outcome, TimeoutReply};
+use crate::engine::keyspace::access::Ended;
 
 /// Blocks on the keys; on each once, however often it is named.
 pub(super) fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> Ended {

@@ -3,18 +3,18 @@
 //! Not known here: sockets.
 
 mod filter;
-mod listing;
+pub(crate) mod listing;
 mod tracking;
-
-pub use listing::described;
 
 use holdfast_store::number::parse_i64;
 
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::clients::{Client, ReplyMode};
-use crate::execute;
-use crate::pause::Stops;
-use crate::replication::wait;
+use crate::engine::clients::pause::Stops;
+use crate::engine::clients::{Client, ReplyMode};
+use crate::engine::dispatch;
+use crate::engine::replication::wait;
+
+pub use listing::described;
 
 const COMMON: Flags = Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE);
 const ADMIN: Flags = COMMON.and(Flags::ADMIN);
@@ -423,7 +423,7 @@ fn unblock(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let done = match target {
         Some(target) => {
             let error = with_error.then_some(&error);
-            execute::unblock(ctx.core, target, error) || wait::unblock(ctx.core, target, error)
+            dispatch::unblock(ctx.core, target, error) || wait::unblock(ctx.core, target, error)
         }
         None => false,
     };

@@ -3,7 +3,7 @@
 //! Three subcommands are about keys and are answered here; all others belong to the bus thread,
 //! which answers by a promise, with the facts about the keyspace that its rules need. Outside a
 //! cluster every one gives the error that Redis gives. Not known here: the rules of the cluster,
-//! how its replies look ([`super::cluster_reply`]).
+//! how its replies look ([`crate::messages::cluster_reply`]).
 
 mod scan;
 mod slot_stats;
@@ -13,12 +13,14 @@ use std::sync::mpsc;
 use holdfast_cluster::command::{ParseError, parse};
 use holdfast_wire::slot::{Slot, key_slot};
 
-use super::spec::KeyUse;
-use super::{Categories, Command, CommandError, Ctx, Execute, Flags, Group, KeySpec};
-use super::{Origin, Outcome};
-use crate::bus::{Asker, ToBus, facts};
-use crate::migration;
-use crate::notify::EventClass;
+use super::{
+    Categories, Command, CommandError, Ctx, Execute, Flags, Group, KeySpec, Origin, Outcome,
+};
+use crate::cluster_bus::{Asker, ToBus};
+use crate::engine::cluster::facts;
+use crate::engine::dispatch::spec::KeyUse;
+use crate::engine::keyspace::notify::EventClass;
+use crate::engine::migration;
 
 const READ: Flags = Flags::STALE;
 const COUNT: Flags = Flags::STALE.and(Flags::ADMIN);

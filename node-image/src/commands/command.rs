@@ -6,14 +6,15 @@ mod docs;
 
 use std::sync::OnceLock;
 
+use holdfast_store::glob;
+use holdfast_wire::resp::ReplyBuf;
+
 use super::client::write_help;
-use super::spec::{Begin, Find, KeyUse};
 use super::{
     Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, Outcome, manual, table,
 };
-use crate::keys;
-use holdfast_store::glob;
-use holdfast_wire::resp::ReplyBuf;
+use crate::engine::dispatch::keys;
+use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE);
 

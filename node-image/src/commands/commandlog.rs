@@ -8,9 +8,9 @@ use holdfast_store::number::parse_i64;
 
 use super::parse::is_word;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::command_log::Large;
-use crate::core::Core;
-use crate::latency::SlowCommand;
+use crate::engine::core::Core;
+use crate::engine::stats::command_log::Large;
+use crate::engine::stats::latency::SlowCommand;
 
 const BASE: Command = Command {
     container: "commandlog",

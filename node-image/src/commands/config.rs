@@ -7,8 +7,11 @@ use holdfast_store::glob;
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::config::table::{self, TABLE};
-use crate::config::{Config, Directive, Name, When, as_text, file};
-use crate::core::Core;
+use crate::config::{Config, Directive, Name, When, as_text, file, open_files};
+use crate::engine::clients::{self, listeners};
+use crate::engine::core::Core;
+use crate::engine::{acl, oom_score};
+use crate::net::tls;
 
 const ADMIN: Flags = Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::LOADING).and(Flags::STALE);
 
@@ -188,17 +191,17 @@ fn apply_outside(core: &mut Core, config: &mut Config, seen: &[Name]) -> Result<
             Some((_, name)) => (name, "Unable to listen on this port. Check server logs."),
             None => ("bind", "Failed to bind to specified addresses."),
         };
-        crate::event_loop::listen_anew(core, config).map_err(|error| {
+        listeners::listen_anew(core, config).map_err(|error| {
             tracing::warn!("{error}");
             failed(name, why)
         })?;
     }
     let applied = apply_rest(core, config, seen);
     if applied.is_err() {
-        if relistens && let Err(error) = crate::event_loop::listen_anew(core, &old) {
+        if relistens && let Err(error) = listeners::listen_anew(core, &old) {
             tracing::warn!("failed to listen as before: {error}");
         }
-        if let Err(error) = crate::oom_score::apply(core, &old) {
+        if let Err(error) = oom_score::apply(core, &old) {
             tracing::warn!("failed to put the process' score back: {error}");
         }
     }
@@ -210,12 +213,12 @@ fn apply_rest(core: &mut Core, config: &Config, seen: &[Name]) -> Result<(), Com
         [(Name::OomScoreAdj, "oom-score-adj"), (Name::OomScoreAdjValues, "oom-score-adj-values")];
     if let Some((_, name)) = scores.into_iter().find(|(id, _)| seen.contains(id)) {
         let why = "Failed to apply new oom_score_adj configuration, check server logs.";
-        crate::oom_score::apply(core, config).map_err(|error| {
+        oom_score::apply(core, config).map_err(|error| {
             tracing::warn!("failed to set the process' score: {error}");
             failed(name, why)
         })?;
     }
-    let secured = TABLE.iter().find(|row| seen.contains(&row.id) && crate::tls::concerns(row));
+    let secured = TABLE.iter().find(|row| seen.contains(&row.id) && tls::concerns(row));
     if let Some(row) = secured {
         // All files of one CONFIG SET are read together, and none is used when they do not fit.
         core.shared.tls.apply(config).map_err(|why| {
@@ -228,7 +231,7 @@ fn apply_rest(core: &mut Core, config: &Config, seen: &[Name]) -> Result<(), Com
 /// Directives that name paths let whoever may set them write files elsewhere.
 fn check_when(
     core: &Core,
-    client: crate::clients::ClientId,
+    client: clients::ClientId,
     directive: &Directive,
 ) -> Result<(), &'static str> {
     let is_loading = core.shared.stats.loading.get() != 0;
@@ -250,7 +253,7 @@ fn check_when(
 }
 
 /// True when the client came over the loopback interface.
-pub(super) fn is_loopback(client: &crate::clients::Client) -> bool {
+pub(super) fn is_loopback(client: &clients::Client) -> bool {
     if client.is_local() {
         return true;
     }
@@ -263,7 +266,7 @@ fn set_one(config: &mut Config, directive: &Directive, value: &str) -> Result<()
         Name::Maxclients => {
             config.set(directive, &[value])?;
             let wanted = config.size(Name::Maxclients) as u64;
-            let fitting = crate::open_files::make_room_for(wanted);
+            let fitting = open_files::make_room_for(wanted);
             if fitting < wanted {
                 return Err(format!(
                     "The operating system is not able to handle the specified number of clients, \
@@ -285,7 +288,7 @@ fn set_one(config: &mut Config, directive: &Directive, value: &str) -> Result<()
 
 fn rewrite(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     let force_all = ctx.core.rewrites_whole_config;
-    match file::rewrite(&ctx.core.config, &crate::acl::config_lines(ctx.core), force_all) {
+    match file::rewrite(&ctx.core.config, &acl::config_lines(ctx.core), force_all) {
         Ok(()) => {
             tracing::info!("CONFIG REWRITE executed with success.");
             ctx.reply.ok();

@@ -9,8 +9,9 @@ use holdfast_wire::state::NodeRole;
 use super::parse::integer_32;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome, transaction};
 use crate::REDIS_VERSION;
-use crate::clients::{ClientKind, ReplyMode};
-use crate::core::Core;
+use crate::engine::acl::{self, mounted};
+use crate::engine::clients::{ClientKind, ReplyMode};
+use crate::engine::core::Core;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
 
@@ -144,11 +145,11 @@ fn auth(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn authenticate(ctx: &mut Ctx<'_>, user: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let id = ctx.client;
-    let as_peer = || crate::acl::mounted::authenticate_peer(ctx.core, user, password);
+    let as_peer = || mounted::authenticate_peer(ctx.core, user, password);
     let Some(user) = ctx.core.acl.authenticate(user, password).or_else(as_peer) else {
         ctx.core.shared.stats.auth_failures.add(1);
         let command = ctx.args.first().copied().unwrap_or_default().to_vec();
-        crate::acl::log_refusal(ctx.core, id, "auth", "toplevel", command, user.to_vec());
+        acl::log_refusal(ctx.core, id, "auth", "toplevel", command, user.to_vec());
         return Err(WRONG_PASSWORD);
     };
     if let Some(client) = ctx.core.clients.get_mut(id) {

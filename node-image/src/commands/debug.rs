@@ -17,8 +17,10 @@ use holdfast_store::value::Value;
 use super::client::write_help;
 use super::digest::Digest;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
+use crate::cluster_bus::ToBus;
 use crate::config::Name;
-use crate::messages::ToBus;
+use crate::engine::acl;
+use crate::engine::clients::memory;
 
 const SUB: Command = Command {
     container: "debug",
@@ -284,7 +286,7 @@ fn replybuffer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandErro
         (b"resizing", _) => ctx.core.memory.keeps_reply_buffers = number()? == 0,
         (b"peak-reset-time", b"never") => ctx.core.memory.reply_buffers_keep_ms = None,
         (b"peak-reset-time", b"reset") => {
-            let default_ms = crate::client_memory::REPLY_BUFFERS_KEEP_MS;
+            let default_ms = memory::REPLY_BUFFERS_KEEP_MS;
             ctx.core.memory.reply_buffers_keep_ms = Some(default_ms);
         }
         (b"peak-reset-time", _) => ctx.core.memory.reply_buffers_keep_ms = Some(number()?),
@@ -343,8 +345,7 @@ fn set_skip_checksum_validation(
 fn config_rewrite_force_all(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     allowed(ctx)?;
     ctx.core.rewrites_whole_config = true;
-    let result =
-        crate::config::file::rewrite(&ctx.core.config, &crate::acl::config_lines(ctx.core), true);
+    let result = crate::config::file::rewrite(&ctx.core.config, &acl::config_lines(ctx.core), true);
     result.map_err(|error| CommandError::text(format!("ERR CONFIG-REWRITE-FORCE-ALL: {error}")))?;
     ctx.reply.ok();
     Ok(Outcome::Done)

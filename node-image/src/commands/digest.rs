@@ -5,7 +5,8 @@
 //! digest becomes the SHA-1 of itself and the part's SHA-1, bit by bit exclusive. A part whose
 //! place does not count (a field of a hash, a key) is *added*: its SHA-1 is laid over the digest.
 //! What is not part of it: when keys and fields expire (only that a key does), and the groups of a
-//! stream. Read off the answers of Redis 7.0 and Valkey 9.1; tests/compat/conformance holds both to it.
+//! stream. Read off the answers of Redis 7.0 and Valkey 9.1; tests/compat/conformance holds both to
+//! it.
 //! Not known here: where the values come from.
 
 use std::fmt::Write as _;

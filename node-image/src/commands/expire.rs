@@ -5,11 +5,11 @@
 
 use holdfast_store::number::IntText;
 
-use super::keyspace::{DONE, Ended};
 use super::parse::{integer, is_word};
-use super::spec::KeyUse;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
-use crate::notify::EventClass;
+use crate::engine::dispatch::spec::KeyUse;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[

@@ -1,7 +1,8 @@
 //! FUNCTION, and FCALL that runs what it has loaded.
 //!
 //! What changes the libraries is replicated and logged as it was sent: it means the same wherever
-//! it runs. Not known here: Lua, and how libraries are kept; see [`crate::functions`].
+//! it runs. Not known here: Lua, and how libraries are kept; see
+//! [`crate::engine::scripting::functions`].
 
 use holdfast_store::glob;
 use holdfast_store::rdb::{Problem, libraries_payload, payload_libraries};
@@ -9,9 +10,10 @@ use holdfast_store::rdb::{Problem, libraries_payload, payload_libraries};
 use super::client::write_help;
 use super::scripting::{CALL, CALL_READ_ONLY, keys_and_arguments};
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::functions::{Existing, Library};
-use crate::scripts::ScriptFlags;
-use crate::scripts::session::{self, Program};
+use crate::engine::persistence::snapshot;
+use crate::engine::scripting::functions::{self, Existing, Library};
+use crate::engine::scripting::session::{self, Program};
+use crate::lua::shebang::ScriptFlags;
 
 const SUB: Command = Command {
     container: "function",
@@ -238,14 +240,14 @@ fn flush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         }
         _ => return Err(too_many(args)),
     }
-    ctx.core.functions = crate::functions::Functions::default();
+    ctx.core.functions = functions::Functions::default();
     ctx.effect_verbatim();
     ctx.reply.ok();
     Ok(Outcome::Done)
 }
 
 fn dump(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let options = crate::disk::snapshot::writer_options(ctx.core);
+    let options = snapshot::writer_options(ctx.core);
     let payload = libraries_payload(ctx.core.functions.sources(), options);
     ctx.reply.bulk(&payload);
     Ok(Outcome::Done)

@@ -1,15 +1,15 @@
 //! Commands of the family "generic": the table. The code is beside it, expiry in `expire.rs`.
 
 mod basic;
+mod dump;
 mod object;
-mod payload;
 pub(super) mod scan;
 mod sort;
 
-pub(super) use scan::{ScanOptions, look_at_keys};
-
-use super::spec::KeyUse;
 use super::{Categories, Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::KeyUse;
+
+pub(super) use scan::{ScanOptions, look_at_keys};
 
 /// Where SORT puts its result. Keys of BY and GET cannot be told; cluster mode refuses them.
 /// The commands of this file.
@@ -47,7 +47,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives a value in the form that RESTORE takes.",
         group: Group::Generic,
         complexity: "O(N), N the size of the value",
-        handler: payload::dump,
+        handler: dump::dump,
         ..Command::BLANK
     },
     Command {
@@ -136,7 +136,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Makes a key from what DUMP gave.",
         group: Group::Generic,
         complexity: "O(N), N the size of the value",
-        handler: payload::restore,
+        handler: dump::restore,
         ..Command::BLANK
     },
     Command {
@@ -149,7 +149,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "RESTORE into a slot that is being imported.",
         group: Group::Server,
         complexity: "O(N), N the size of the value",
-        handler: payload::restore,
+        handler: dump::restore,
         ..Command::BLANK
     },
     Command {

@@ -2,12 +2,12 @@
 //!
 //! Places are scores of sorted sets; what a place is stands in the store's `geo.rs`.
 
-mod change;
-mod look;
+mod add;
+mod read;
 mod search;
 
-use super::spec::{Begin, Find, KeyUse};
 use super::{Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
 
 /// Where a search puts its result: behind a word, looked for from an argument on.
 const fn store_key(word: &'static str, from: i32) -> KeySpec {
@@ -29,7 +29,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Adds members with their longitudes and latitudes.",
         group: Group::Geo,
         complexity: "O(log(N)) for each member, N the members",
-        handler: change::geoadd,
+        handler: add::geoadd,
         ..Command::BLANK
     },
     Command {
@@ -41,7 +41,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the distance between two members.",
         group: Group::Geo,
         complexity: "O(log(N)), N the members",
-        handler: look::geodist,
+        handler: read::geodist,
         ..Command::BLANK
     },
     Command {
@@ -53,7 +53,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives members as geohash strings.",
         group: Group::Geo,
         complexity: "O(log(N)) for each member, N the members",
-        handler: look::geohash,
+        handler: read::geohash,
         ..Command::BLANK
     },
     Command {
@@ -65,7 +65,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the longitudes and latitudes of members.",
         group: Group::Geo,
         complexity: "O(N), N the members named",
-        handler: look::geopos,
+        handler: read::geopos,
         ..Command::BLANK
     },
     Command {

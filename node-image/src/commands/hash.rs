@@ -6,8 +6,8 @@ mod fields;
 mod sample;
 mod with_expiry;
 
-use super::spec::KeyUse;
 use super::{Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[

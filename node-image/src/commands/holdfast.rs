@@ -2,8 +2,8 @@
 //! can be asked.
 //!
 //! The source of a slot migration talks to its target as a client does, with a password where one
-//! is set, and uses orders that Redis does not have; `migration/import.rs` tells their story.
-//! Orders of the operator have a port of their own. Not known here: what they change.
+//! is set, and uses orders that Redis does not have; `engine/migration/import.rs` tells their
+//! story. Orders of the operator have a port of their own. Not known here: what they change.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,9 +11,9 @@ use holdfast_cluster::command::parse::slot_ranges;
 use holdfast_wire::id::NodeId;
 
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::core::Core;
-use crate::migration::import;
-use crate::replication::{info, members};
+use crate::engine::core::Core;
+use crate::engine::migration::import;
+use crate::engine::replication::{info, members};
 
 const SUB: Command = Command {
     container: "holdfast",

@@ -7,11 +7,12 @@
 use holdfast_store::StringValue;
 use holdfast_store::hyperloglog::{self as hll, Corrupt, REGISTERS};
 
-use super::keyspace::{DONE, Ended};
-use super::spec::KeyUse;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
-use crate::notify::EventClass;
+use crate::engine::dispatch::spec::KeyUse;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
+use crate::engine::persistence;
 
 const HYPERLOGLOG: Command = Command { group: Group::HyperLogLog, ..Command::BLANK };
 
@@ -172,7 +173,7 @@ fn count_one(ctx: &mut Ctx<'_>, key: &[u8]) -> Result<u64, CommandError> {
     // The primary knows nothing of a question to its replica; its next PFADD makes the answer
     // stale here too.
     let is_replica = ctx.core.replication.is_replica();
-    if is_replica || crate::aof::refuse_write(ctx.core).is_none() {
+    if is_replica || persistence::refuse_write(ctx.core).is_none() {
         change(ctx, key, |bytes| {
             hll::cache(bytes, count);
             Ok(())

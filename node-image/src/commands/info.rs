@@ -9,8 +9,11 @@ mod stats;
 use std::fmt::Write as _;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
+use crate::base::clock;
 use crate::config::Name;
-use crate::core::Core;
+use crate::engine::core::Core;
+use crate::engine::{dispatch, persistence, replication};
+use crate::net::tls;
 use crate::{REDIS_VERSION, VERSION};
 
 /// The commands of this file.
@@ -43,14 +46,14 @@ const SECTIONS: &[Section] = &[
         name: "persistence",
         title: "Persistence",
         default: true,
-        write: |core, out| crate::aof::append_info(core, out),
+        write: |core, out| persistence::append_info(core, out),
     },
     Section { name: "stats", title: "Stats", default: true, write: stats::write },
     Section {
         name: "replication",
         title: "Replication",
         default: true,
-        write: |core, out| crate::replication::append_info(core, out),
+        write: |core, out| replication::append_info(core, out),
     },
     Section { name: "cpu", title: "CPU", default: true, write: cpu },
     Section { name: "modules", title: "Modules", default: true, write: |_, _| {} },
@@ -117,7 +120,7 @@ fn server(core: &mut Core, out: &mut String) {
         shared.run_id,
         shared.boot_id,
         core.config.int(Name::Port),
-        crate::clock::unix_us(),
+        clock::unix_us(),
         uptime_s / 86_400,
         core.config.int(Name::Hz),
         core.config.int(Name::Hz),
@@ -129,7 +132,7 @@ fn server(core: &mut Core, out: &mut String) {
     if let Some(remaining_ms) = core.shutdown.remaining_ms(core.now_ms) {
         let _ = write!(out, "shutdown_in_milliseconds:{remaining_ms}\r\n");
     }
-    if crate::tls::is_wanted(&core.config) {
+    if tls::is_wanted(&core.config) {
         let (port, revision) = (core.config.int(Name::TlsPort), shared.tls.revision());
         let _ = write!(out, "tls_port:{port}\r\ntls_revision:{revision}\r\n");
     }
@@ -147,7 +150,7 @@ fn clients(core: &mut Core, out: &mut String) {
         core.clients.len().saturating_sub(core.replication.feed.len()),
         core.shared.bus.links(),
         core.config.int(Name::Maxclients),
-        crate::execute::count_waiting(core) + core.paused.len() + core.shutdown.asked(),
+        dispatch::count_waiting(core) + core.paused.len() + core.shutdown.asked(),
         core.tracking.client_count(),
         core.blocked.deadlines(),
     );

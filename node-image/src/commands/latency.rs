@@ -7,9 +7,10 @@ use std::fmt::Write as _;
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome, table};
 use crate::config::Name;
-use crate::latency::events::Series;
-use crate::latency::{Event, histogram::Histogram};
-use crate::observed::full_name;
+use crate::engine::stats::command_stats::full_name;
+use crate::engine::stats::latency::Event;
+use crate::engine::stats::latency::events::{self, Series};
+use crate::engine::stats::latency::histogram::Histogram;
 
 /// Columns of a graph.
 const COLUMNS: usize = 80;
@@ -210,9 +211,8 @@ fn drawn(event: Event, series: &Series, now_s: i64) -> String {
         text.extend(times().rev().map(mark));
         text.push('\n');
     }
-    let age = |sample: Option<&crate::latency::events::Sample>| {
-        ago(now_s - sample.map_or(now_s, |sample| sample.at_s))
-    };
+    let age =
+        |sample: Option<&events::Sample>| ago(now_s - sample.map_or(now_s, |sample| sample.at_s));
     let _ = write!(text, "\nfrom {} to {} ago\n", age(shown.last()), age(shown.first()));
     text
 }
@@ -319,7 +319,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::latency::events::Events;
+    use crate::engine::stats::latency::events::Events;
 
     #[test]
     fn a_graph_has_a_column_for_each_sample_and_the_highest_reaches_the_top() {

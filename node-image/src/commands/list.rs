@@ -1,10 +1,10 @@
 //! Commands of the family "list": the table. The code is beside it.
 
 pub(super) mod ends;
-mod places;
+mod positions;
 
-use super::spec::KeyUse;
 use super::{Command, Flags, Group, KeySpec, blocking_list};
+use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -75,7 +75,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the element at a place.",
         group: Group::List,
         complexity: "O(N), N the distance from the nearer end",
-        handler: places::lindex,
+        handler: positions::lindex,
         ..Command::BLANK
     },
     Command {
@@ -87,7 +87,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Puts an element next to another one.",
         group: Group::List,
         complexity: "O(N), N the elements before the pivot",
-        handler: places::linsert,
+        handler: positions::linsert,
         ..Command::BLANK
     },
     Command {
@@ -145,7 +145,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Finds the places of an element.",
         group: Group::List,
         complexity: "O(N), N the elements searched",
-        handler: places::lpos,
+        handler: positions::lpos,
         ..Command::BLANK
     },
     Command {
@@ -181,7 +181,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the elements of a range.",
         group: Group::List,
         complexity: "O(S+N), S the distance to the range, N its length",
-        handler: places::lrange,
+        handler: positions::lrange,
         ..Command::BLANK
     },
     Command {
@@ -193,7 +193,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Removes equal elements.",
         group: Group::List,
         complexity: "O(N), N the elements",
-        handler: places::lrem,
+        handler: positions::lrem,
         ..Command::BLANK
     },
     Command {
@@ -205,7 +205,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Replaces the element at a place.",
         group: Group::List,
         complexity: "O(N), N the distance from the nearer end",
-        handler: places::lset,
+        handler: positions::lset,
         ..Command::BLANK
     },
     Command {
@@ -217,7 +217,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Keeps only the elements of a range.",
         group: Group::List,
         complexity: "O(N), N the elements removed",
-        handler: places::ltrim,
+        handler: positions::ltrim,
         ..Command::BLANK
     },
     Command {

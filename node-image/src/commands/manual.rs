@@ -18,9 +18,8 @@ pub mod syntax;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use syntax::Argument;
-
 use super::{Command, table};
+use syntax::Argument;
 
 /// What the manual says about one command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,15 +1,17 @@
 //! MEMORY: what the memory is used for, in numbers and in words, and giving back what is not.
 //!
-//! The node counts what it holds (`crate::memory`), the kernel what the process has. The allocator
-//! itself tells nothing: what Redis shows of its own is not shown here, rather than made up.
+//! The node counts what it holds (`crate::engine::keyspace::memory`), the kernel what the process
+//! has. The allocator itself tells nothing: what Redis shows of its own is not shown here, rather
+//! than made up.
 //! Not known here: how it is counted.
 
 use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::core::Core;
-use crate::memory::{Usage, kernel_bytes};
+use crate::base::allocator;
+use crate::engine::core::Core;
+use crate::engine::keyspace::memory::{Usage, kernel_bytes};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 
@@ -199,7 +201,7 @@ fn purge(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     ctx.core.give_back_buffers();
     ctx.core.scripts.collect_garbage();
     ctx.core.functions.collect_garbage();
-    crate::allocator::give_back();
+    allocator::give_back();
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -1,16 +1,17 @@
 //! MIGRATE: sends keys to another node and deletes them here once they have arrived.
 //!
-//! The work is done by a thread ([`crate::migration`]); the client waits for its reply and others
-//! go on. Not known here: sockets.
+//! The work is done by a thread ([`crate::engine::migration`]); the client waits for its reply and
+//! others go on. Not known here: sockets.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use holdfast_wire::slot::key_slot;
 
-use super::spec::{Begin, Find};
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::migration::{Credentials, Freight, open_slots, take_named};
+use crate::engine::dispatch::spec::{Begin, Find};
+use crate::engine::migration::{self, Freight, open_slots, take_named};
+use crate::net::peer::Credentials;
 
 /// The commands of this file. With KEYS the third argument is an empty word and no key, which the
 /// specifications cannot say: [`find_keys`] does.
@@ -86,7 +87,7 @@ fn migrate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         db,
         replace: options.replace,
         copy: options.copy,
-        contexts: crate::migration::contexts(&ctx.core.shared),
+        contexts: migration::contexts(&ctx.core.shared),
         timeout: Duration::from_millis(timeout_ms),
         token,
     };

@@ -1,9 +1,9 @@
 //! Commands of the family "persistence": SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF.
 //!
-//! Not known here: files and snapshots ([`crate::aof`]).
+//! Not known here: files and snapshots ([`crate::engine::persistence`]).
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::aof::{save, want_rewrite};
+use crate::engine::persistence::{save, want_rewrite};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const SAVING: Flags = Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::NO_ASYNC_LOADING);

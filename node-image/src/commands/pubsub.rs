@@ -8,11 +8,11 @@ use holdfast_cluster::Published;
 use holdfast_store::glob;
 
 use super::client::write_help;
-use super::keyspace::{DONE, Ended};
-use super::spec::KeyUse;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, Outcome};
-use crate::bus::pass_on_published;
-use crate::pubsub::{Kind, write_change};
+use crate::engine::clients::pubsub::{Kind, write_change};
+use crate::engine::cluster::pass_on_published;
+use crate::engine::dispatch::spec::KeyUse;
+use crate::engine::keyspace::access::{DONE, Ended};
 
 const COMMON: Flags = Flags::PUBSUB.and(Flags::LOADING).and(Flags::STALE);
 const SUBSCRIBING: Flags = COMMON.and(Flags::NOSCRIPT);

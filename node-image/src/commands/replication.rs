@@ -1,15 +1,15 @@
 //! Commands of the family "replication": PSYNC, SYNC, REPLCONF, REPLICAOF, ROLE, FAILOVER.
 //!
-//! Not known here: snapshots, streams and links ([`crate::replication`]).
+//! Not known here: snapshots, streams and links ([`crate::engine::replication`]).
 
 use holdfast_store::number::parse_i64;
 
 use super::parse::is_word;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
-use crate::disk::snapshot::Parts;
-use crate::migration::told;
-use crate::replication::feed::{self, Stage};
-use crate::replication::{PrimaryAddress, ack, become_primary, failover, follow};
+use crate::engine::migration::announcements;
+use crate::engine::persistence::snapshot::Parts;
+use crate::engine::replication::feed::{self, Stage};
+use crate::engine::replication::{self, PrimaryAddress, ack, become_primary, failover, follow};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const SYNC: Flags =
@@ -138,9 +138,9 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
         }
         for [name, value] in pairs {
             if name.eq_ignore_ascii_case(b"holdfast-strays") {
-                told::hear(ctx.core, value);
+                announcements::hear(ctx.core, value);
             } else if name.eq_ignore_ascii_case(b"holdfast-leaving") {
-                told::hear_promises(ctx.core, value);
+                announcements::hear_promises(ctx.core, value);
             }
         }
         return Ok(Outcome::Done);
@@ -254,7 +254,7 @@ fn role(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         ctx.reply.integer(i64::from(following.address.port));
         // The data is here, and the file with older data is not condemned yet (ADR 12): nobody
         // may take over on the strength of it.
-        let is_saving = following.is_streaming() && !crate::replication::is_in_sync(core);
+        let is_saving = following.is_streaming() && !replication::is_in_sync(core);
         let stage = if is_saving { "sync" } else { following.stage_name() };
         ctx.reply.bulk(stage.as_bytes());
         ctx.reply.integer(if following.is_streaming() { offset } else { -1 });

@@ -1,11 +1,11 @@
 //! EVAL and its sisters, and SCRIPT.
 //!
-//! Not known here: Lua, and how a script's commands are run; see [`crate::scripts`].
+//! Not known here: Lua, and how a script's commands are run; see [`crate::engine::scripting`].
 
 use super::client::write_help;
 use super::parse::integer;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::scripts::session;
+use crate::engine::scripting::session;
 
 const COMMON: Flags = Flags::NOSCRIPT
     .and(Flags::STALE)

@@ -1,7 +1,7 @@
 //! The server as a whole: sizes, time, flushing, slow log, the end.
 //!
-//! Not known here: how the node ends (see [`crate::shutdown`]), and INFO, CONFIG and MEMORY,
-//! which have files of their own.
+//! Not known here: how the node ends (see [`crate::engine::shutdown`]), and INFO, CONFIG and
+//! MEMORY, which have files of their own.
 
 use std::time::{Duration, Instant};
 
@@ -9,9 +9,11 @@ use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::clock::unix_us;
+use crate::base::clock::unix_us;
 use crate::config::Name;
-use crate::shutdown::{How, Snapshot};
+use crate::engine::migration;
+use crate::engine::persistence::save;
+use crate::engine::shutdown::{self, How, Snapshot};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const ADMIN: Flags = Flags::ADMIN.and(Flags::LOADING).and(Flags::STALE);
@@ -189,21 +191,21 @@ fn check_flush_options(args: &[&[u8]]) -> Result<(), CommandError> {
 
 fn flushall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     check_flush_options(args)?;
-    crate::migration::before_flush(ctx.core)?;
+    migration::before_flush(ctx.core)?;
     ctx.core.touched_all(None);
     ctx.core.store.flush_all();
     give_back_some(ctx, args);
     ctx.core.invalidate_all();
     // Replicas flush even when there was nothing here: they may have kept something.
     ctx.effect_verbatim();
-    crate::aof::save::forget_all(ctx.core);
+    save::forget_all(ctx.core);
     ctx.reply.ok();
     Ok(Outcome::Done)
 }
 
 fn flushdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     check_flush_options(args)?;
-    crate::migration::before_flush(ctx.core)?;
+    migration::before_flush(ctx.core)?;
     let db = ctx.db;
     ctx.core.touched_all(Some(db));
     ctx.core.store.flush_db(db);
@@ -237,7 +239,7 @@ fn shutdown(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
     if let [_, word] = args
         && word.eq_ignore_ascii_case(b"abort")
     {
-        crate::shutdown::abort(ctx.core)?;
+        shutdown::abort(ctx.core)?;
         ctx.reply.ok();
         return Ok(Outcome::Done);
     }
@@ -249,7 +251,7 @@ fn shutdown(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
         return Err(error);
     }
     let token = ctx.promise();
-    crate::shutdown::request(ctx.core, how, token);
+    shutdown::request(ctx.core, how, token);
     Ok(Outcome::Promised(token))
 }
 

@@ -1,11 +1,11 @@
 //! Commands of the family "set": the table. The code is beside it.
 
-pub(super) mod between;
-mod chance;
+pub(super) mod algebra;
 mod members;
+mod random;
 
-use super::spec::KeyUse;
 use super::{Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -41,7 +41,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the members of the first set that no other has.",
         group: Group::Set,
         complexity: "O(N), N the members of all sets",
-        handler: between::sdiff,
+        handler: algebra::sdiff,
         ..Command::BLANK
     },
     Command {
@@ -53,7 +53,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Stores the members of the first set that no other has.",
         group: Group::Set,
         complexity: "O(N), N the members of all sets",
-        handler: between::sdiffstore,
+        handler: algebra::sdiffstore,
         ..Command::BLANK
     },
     Command {
@@ -65,7 +65,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the members that all sets have.",
         group: Group::Set,
         complexity: "O(N*M), N the members of the smallest set, M the sets",
-        handler: between::sinter,
+        handler: algebra::sinter,
         ..Command::BLANK
     },
     Command {
@@ -77,7 +77,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Counts the members that all sets have.",
         group: Group::Set,
         complexity: "O(N*M), N the members of the smallest set, M the sets",
-        handler: between::sintercard,
+        handler: algebra::sintercard,
         ..Command::BLANK
     },
     Command {
@@ -89,7 +89,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Stores the members that all sets have.",
         group: Group::Set,
         complexity: "O(N*M), N the members of the smallest set, M the sets",
-        handler: between::sinterstore,
+        handler: algebra::sinterstore,
         ..Command::BLANK
     },
     Command {
@@ -147,7 +147,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Takes members by chance.",
         group: Group::Set,
         complexity: "O(N), N the members taken",
-        handler: chance::spop,
+        handler: random::spop,
         ..Command::BLANK
     },
     Command {
@@ -159,7 +159,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives members by chance.",
         group: Group::Set,
         complexity: "O(N), N the members given",
-        handler: chance::srandmember,
+        handler: random::srandmember,
         ..Command::BLANK
     },
     Command {
@@ -195,7 +195,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the members that any of the sets has.",
         group: Group::Set,
         complexity: "O(N), N the members of all sets",
-        handler: between::sunion,
+        handler: algebra::sunion,
         ..Command::BLANK
     },
     Command {
@@ -207,7 +207,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Stores the members that any of the sets has.",
         group: Group::Set,
         complexity: "O(N), N the members of all sets",
-        handler: between::sunionstore,
+        handler: algebra::sunionstore,
         ..Command::BLANK
     },
 ];

@@ -1,15 +1,15 @@
 //! Commands of the family "sorted set": the table. The code is beside it.
 
-mod between;
+mod algebra;
+mod blocking;
 pub(super) mod bounds;
-pub(super) mod change;
-mod look;
 mod pop;
 mod range;
-mod wait;
+mod read;
+pub(super) mod write;
 
-use super::spec::KeyUse;
 use super::{Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -22,7 +22,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Takes members from the first sorted set that has any, waiting for one.",
         group: Group::SortedSet,
         complexity: "O(K)+O(M*log(N)), K the keys, N the members, M those taken",
-        handler: wait::bzmpop,
+        handler: blocking::bzmpop,
         ..Command::BLANK
     },
     Command {
@@ -34,7 +34,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Takes the member with the highest score, waiting for one.",
         group: Group::SortedSet,
         complexity: "O(log(N)), N the members",
-        handler: wait::bzpopmax,
+        handler: blocking::bzpopmax,
         ..Command::BLANK
     },
     Command {
@@ -46,7 +46,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Takes the member with the lowest score, waiting for one.",
         group: Group::SortedSet,
         complexity: "O(log(N)), N the members",
-        handler: wait::bzpopmin,
+        handler: blocking::bzpopmin,
         ..Command::BLANK
     },
     Command {
@@ -58,7 +58,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Adds members with their scores, or changes scores.",
         group: Group::SortedSet,
         complexity: "O(log(N)) for each member, N the members",
-        handler: change::zadd,
+        handler: write::zadd,
         ..Command::BLANK
     },
     Command {
@@ -69,7 +69,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.2.0",
         summary: "Counts the members.",
         group: Group::SortedSet,
-        handler: look::zcard,
+        handler: read::zcard,
         ..Command::BLANK
     },
     Command {
@@ -93,7 +93,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the members of the first sorted set that no other has.",
         group: Group::SortedSet,
         complexity: "O(L+(N-K)log(N)), L all members, N those of the first, K those given",
-        handler: between::zdiff,
+        handler: algebra::zdiff,
         ..Command::BLANK
     },
     Command {
@@ -105,7 +105,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Stores the members of the first sorted set that no other has.",
         group: Group::SortedSet,
         complexity: "O(L+(N-K)log(N)), L all members, N those of the first, K those stored",
-        handler: between::zdiffstore,
+        handler: algebra::zdiffstore,
         ..Command::BLANK
     },
     Command {
@@ -117,7 +117,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Adds to the score of a member.",
         group: Group::SortedSet,
         complexity: "O(log(N)), N the members",
-        handler: change::zincrby,
+        handler: write::zincrby,
         ..Command::BLANK
     },
     Command {
@@ -129,7 +129,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the members that all sorted sets have.",
         group: Group::SortedSet,
         complexity: "O(N*K)+O(M*log(M)), N the members of the smallest, K the sets, M those given",
-        handler: between::zinter,
+        handler: algebra::zinter,
         ..Command::BLANK
     },
     Command {
@@ -141,7 +141,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Counts the members that all sorted sets have.",
         group: Group::SortedSet,
         complexity: "O(N*K), N the members of the smallest, K the sets",
-        handler: between::zintercard,
+        handler: algebra::zintercard,
         ..Command::BLANK
     },
     Command {
@@ -153,7 +153,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Stores the members that all sorted sets have.",
         group: Group::SortedSet,
         complexity: "O(N*K)+O(M*log(M)), N the members of the smallest, K the sets, M those stored",
-        handler: between::zinterstore,
+        handler: algebra::zinterstore,
         ..Command::BLANK
     },
     Command {
@@ -189,7 +189,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the scores of several members.",
         group: Group::SortedSet,
         complexity: "O(N), N the members named",
-        handler: look::zmscore,
+        handler: read::zmscore,
         ..Command::BLANK
     },
     Command {
@@ -225,7 +225,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives members by chance.",
         group: Group::SortedSet,
         complexity: "O(N), N the members given",
-        handler: look::zrandmember,
+        handler: read::zrandmember,
         ..Command::BLANK
     },
     Command {
@@ -285,7 +285,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the place of a member, counted from the lowest score.",
         group: Group::SortedSet,
         complexity: "O(log(N)), N the members",
-        handler: look::zrank,
+        handler: read::zrank,
         ..Command::BLANK
     },
     Command {
@@ -297,7 +297,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Removes members.",
         group: Group::SortedSet,
         complexity: "O(M*log(N)), N the members, M those named",
-        handler: change::zrem,
+        handler: write::zrem,
         ..Command::BLANK
     },
     Command {
@@ -381,7 +381,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the place of a member, counted from the highest score.",
         group: Group::SortedSet,
         complexity: "O(log(N)), N the members",
-        handler: look::zrevrank,
+        handler: read::zrevrank,
         ..Command::BLANK
     },
     Command {
@@ -393,7 +393,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Walks the members and their scores in steps.",
         group: Group::SortedSet,
         complexity: "O(1) a call, O(N) for a whole walk",
-        handler: look::zscan,
+        handler: read::zscan,
         ..Command::BLANK
     },
     Command {
@@ -404,7 +404,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.2.0",
         summary: "Gives the score of a member.",
         group: Group::SortedSet,
-        handler: look::zscore,
+        handler: read::zscore,
         ..Command::BLANK
     },
     Command {
@@ -416,7 +416,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives the members that any of the sorted sets has.",
         group: Group::SortedSet,
         complexity: "O(N)+O(M*log(M)), N all members, M those given",
-        handler: between::zunion,
+        handler: algebra::zunion,
         ..Command::BLANK
     },
     Command {
@@ -428,7 +428,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Stores the members that any of the sorted sets has.",
         group: Group::SortedSet,
         complexity: "O(N)+O(M*log(M)), N all members, M those stored",
-        handler: between::zunionstore,
+        handler: algebra::zunionstore,
         ..Command::BLANK
     },
 ];

@@ -3,16 +3,16 @@
 mod access;
 mod add;
 mod claim;
-mod claims;
 mod groups;
 mod ids;
 mod inspect;
 mod pending;
+mod propagate;
 mod range;
 mod read;
 
-use super::spec::{Begin, Find, KeyUse};
 use super::{Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
 
 /// The keys behind STREAMS: the first half of what follows it.
 const fn streams(from: i32) -> KeySpec {

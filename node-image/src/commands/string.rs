@@ -1,12 +1,12 @@
 //! Commands of the family "string": the table. The code is beside it, by what it does.
 
 mod basic;
-mod change;
 mod conditional;
 mod lcs;
+mod modify;
 
-use super::spec::KeyUse;
 use super::{Command, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::KeyUse;
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -18,7 +18,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Adds bytes to the end of a string.",
         group: Group::String,
-        handler: change::append,
+        handler: modify::append,
         ..Command::BLANK
     },
     Command {
@@ -29,7 +29,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Takes one from a number.",
         group: Group::String,
-        handler: change::decr,
+        handler: modify::decr,
         ..Command::BLANK
     },
     Command {
@@ -40,7 +40,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Takes an amount from a number.",
         group: Group::String,
-        handler: change::decrby,
+        handler: modify::decrby,
         ..Command::BLANK
     },
     Command {
@@ -96,7 +96,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives a part of a string.",
         group: Group::String,
         complexity: "O(N), N the length of the part",
-        handler: change::getrange,
+        handler: modify::getrange,
         ..Command::BLANK
     },
     Command {
@@ -118,7 +118,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Adds one to a number.",
         group: Group::String,
-        handler: change::incr,
+        handler: modify::incr,
         ..Command::BLANK
     },
     Command {
@@ -129,7 +129,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Adds an amount to a number.",
         group: Group::String,
-        handler: change::incrby,
+        handler: modify::incrby,
         ..Command::BLANK
     },
     Command {
@@ -140,7 +140,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Adds a number with a fraction to one.",
         group: Group::String,
-        handler: change::incrbyfloat,
+        handler: modify::incrbyfloat,
         ..Command::BLANK
     },
     Command {
@@ -257,7 +257,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Overwrites a part of a string.",
         group: Group::String,
         complexity: "O(N), N the length of the value",
-        handler: change::setrange,
+        handler: modify::setrange,
         ..Command::BLANK
     },
     Command {
@@ -280,7 +280,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Gives a part of a string; an older name of GETRANGE.",
         group: Group::String,
         complexity: "O(N), N the length of the part",
-        handler: change::getrange,
+        handler: modify::getrange,
         ..Command::BLANK
     },
 ];

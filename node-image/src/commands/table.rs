@@ -5,8 +5,8 @@
 
 use std::sync::LazyLock;
 
-use super::spec::{Begin, Find};
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
+use crate::engine::dispatch::spec::{Begin, Find};
 
 const FAMILIES: &[&[Command]] = &[
     super::acl::COMMANDS,
@@ -170,7 +170,7 @@ pub fn unknown_subcommand(_: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Co
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys;
+    use crate::engine::dispatch::keys;
 
     #[test]
     fn every_command_says_what_clients_ask_for() {

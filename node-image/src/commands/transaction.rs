@@ -7,9 +7,10 @@ use holdfast_wire::resp::request::encoded_len;
 use holdfast_wire::slot::key_slot;
 
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, Outcome};
-use crate::clients::{ClientId, Multi};
-use crate::core::Core;
-use crate::execute::{self, Call};
+use crate::engine::acl;
+use crate::engine::clients::{ClientId, Multi};
+use crate::engine::core::Core;
+use crate::engine::dispatch::{self, Call, keys};
 
 const COMMON: Flags =
     Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE).and(Flags::FAST).and(Flags::ALLOW_BUSY);
@@ -123,22 +124,22 @@ fn run_queued(ctx: &mut Ctx<'_>, command: &'static Command, args: &[&[u8]]) {
     if ctx.core.is_cluster() {
         // One without keys belongs to no slot, whatever the transaction has done before: a FLUSHALL
         // once went to the node that a slot of it was moving to.
-        let keys = crate::keys::positions(command, args).unwrap_or_default();
+        let keys = keys::positions(command, args).unwrap_or_default();
         let first = keys.first().and_then(|first| args.get(*first));
         ctx.core.current_slot = first.map(|key| key_slot(key));
     }
     // Rights may have gone since it was queued.
-    if let Err(denied) = crate::acl::check(ctx.core, id, command, args, "multi") {
-        ctx.reply.error(crate::acl::refusal_at_exec(denied).as_str());
+    if let Err(denied) = acl::check(ctx.core, id, command, args, "multi") {
+        ctx.reply.error(acl::refusal_at_exec(denied).as_str());
         return;
     }
     let call = Call { id, db, command, origin: ctx.origin, in_exec: true, woken: false };
-    match execute::run(ctx.core, call, args, ctx.reply) {
+    match dispatch::run(ctx.core, call, args, ctx.reply) {
         Outcome::Done => {}
         Outcome::Block(block) | Outcome::BlockAs(block, _) => {
-            execute::write_timeout_reply(block.timeout_reply, ctx.reply);
+            dispatch::write_timeout_reply(block.timeout_reply, ctx.reply);
         }
-        Outcome::Promised(token) => execute::place_promise(ctx.core, id, token, ctx.reply),
+        Outcome::Promised(token) => dispatch::place_promise(ctx.core, id, token, ctx.reply),
     }
 }
 

@@ -1,12 +1,13 @@
 //! WAIT and WAITAOF: clients that want to know how safe their writes are.
 //!
-//! Not known here: how replicas acknowledge ([`crate::replication::wait`]).
+//! Not known here: how replicas acknowledge ([`crate::engine::replication::wait`]).
 
 use holdfast_store::number::parse_i64;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Outcome};
 use crate::config::Name;
-use crate::replication::wait::{self, Wanted};
+use crate::engine::dispatch::write_lease;
+use crate::engine::replication::wait::{self, Wanted};
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -101,7 +102,7 @@ fn begin(ctx: &mut Ctx<'_>, wanted: Wanted, timeout_ms: i64) -> Result<Outcome, 
     if reached.is_enough || ctx.in_exec {
         reached.write(ctx.reply);
         if reached.speaks_of_writes() {
-            crate::leave::speaks_of_writes(ctx.core, ctx.client);
+            write_lease::speaks_of_writes(ctx.core, ctx.client);
         }
         return Ok(Outcome::Done);
     }

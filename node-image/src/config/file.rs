@@ -14,7 +14,7 @@ use holdfast_wire::resp::request::{push_quoted, split_words};
 
 use super::table::{self, Name};
 use super::{Config, Directive, TABLE, as_text};
-use crate::disk::durable;
+use crate::base::durable;
 
 /// Directives that Redis 7 has no longer and still takes, since many files have them.
 const BYGONE: [&str; 3] =

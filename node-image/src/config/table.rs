@@ -5,9 +5,9 @@
 //! has nothing to switch here is accepted only when ignoring it breaks no promise; its sentence
 //! begins with "Accepted". Not known here: what a directive brings about.
 
-use super::When::{Asked, Live, Protected, Start};
+use super::Kind as K;
+use super::When::{self, Asked, Live, Protected, Start};
 use super::kinds::{self, Kind};
-use super::{Kind as K, When};
 
 /// One directive.
 #[derive(Debug)]

@@ -100,7 +100,7 @@ fn a_file_for_another_system_is_taken_and_the_command_line_takes_back_what_is_no
     let error = config(&[path]).unwrap_err().to_string();
     assert!(error.contains("in the foreground only"), "{error}");
     let config = config(&[path, "--daemonize", "no"]).unwrap();
-    assert_eq!(config.renamed.meaning(b"flushall"), crate::commands::renamed::Meaning::Nothing);
+    assert_eq!(config.renamed.meaning(b"flushall"), renamed::Meaning::Nothing);
 }
 
 /// The lists of redis.conf; what cannot be followed is refused instead of passed over.
@@ -172,7 +172,7 @@ fn what_a_rewrite_does_not_write_itself_stays_byte_for_byte() {
     assert!(written.starts_with(&[&kept[..], b"\n"].concat()), "{}", written.escape_ascii());
     let second = config(&[path.to_str().unwrap()]).unwrap();
     assert_eq!((second.int(Name::Timeout), second.int(Name::Hz)), (7, 50));
-    assert_eq!(second.renamed.meaning(b"flushall"), crate::commands::renamed::Meaning::Nothing);
+    assert_eq!(second.renamed.meaning(b"flushall"), renamed::Meaning::Nothing);
     assert_eq!(second.users, [[&b"bob"[..], b"on", b"~caf\xe9:*"].map(<[u8]>::to_vec)]);
 }
 

@@ -17,16 +17,17 @@ use holdfast_store::rdb::{Writer, WriterOptions};
 use holdfast_store::{Usage, Value};
 
 use super::FromDisk;
-use super::form::{Output, Plain};
-use crate::config::Name;
-use crate::latency::thread_time;
+use super::snapshot_format::{Output, Plain};
+use crate::config::{Name, cpu_affinity};
+use crate::engine::stats::latency::thread_time;
+use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
-use crate::shared::Shared;
 
 /// A file is synced each time it has grown by this much, so that the last sync is short.
 const SYNC_EVERY_BYTES: usize = 8 << 20;
 
-/// Where time is scarce (`pace.rs`) the thread rests so many times as long as it has worked.
+/// Where time is scarce (`engine/time_budget.rs`) the thread rests so many times as long as it has
+/// worked.
 const REST_TIMES: u32 = 3;
 const REST_MAX: Duration = Duration::from_millis(5);
 
@@ -131,7 +132,7 @@ impl Encoder {
         let (leave, has_leave) = channel();
         let name = format!("snapshot-{run}");
         std::thread::Builder::new().name(name).spawn(move || {
-            crate::processors::bind(&pace.0.config.load(), processors);
+            cpu_affinity::bind(&pace.0.config.load(), processors);
             let mut end = End { run, target, core, result: Some(Err("the encoder died".into())) };
             let result = Sink::open(run, &end.target, &end.core, has_leave)
                 .and_then(|sink| encode(sink, &head, &receiver, &pace));

@@ -17,7 +17,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use super::durable;
+use crate::base::durable;
 
 const MAGIC: &[u8; 8] = b"HFEDITN1";
 /// Magic, edition, length of the text, CRC32C of all before and of the text.

@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use crate::aof::load::batches::{Found, decode, find};
-use crate::aof::set::{self, AofNames};
+use super::aof_files::{self, AofNames};
+use super::load::batches::{Found, decode, find};
 use crate::disk::FromDisk;
 use crate::messages::{Outbox, ToCore};
 
@@ -164,7 +164,8 @@ impl Tail {
 
     fn open_next(&mut self) -> Result<bool, String> {
         if self.later.is_empty() {
-            let manifest = set::read_manifest(&self.names).map_err(|error| error.to_string())?;
+            let manifest =
+                aof_files::read_manifest(&self.names).map_err(|error| error.to_string())?;
             let files = manifest.unwrap_or_default().increments.into_iter();
             let later = files.filter(|file| file.seq > self.seq);
             self.later = later.map(|file| (file.seq, self.names.path(&file.name))).collect();

@@ -22,7 +22,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use rustix::fs::{Advice, fadvise};
 
 use super::FromDisk;
-use crate::config::{Config, Name};
+use crate::config::{Config, Name, cpu_affinity};
+use crate::engine::keyspace::memory;
 use crate::messages::{Outbox, ToCore};
 
 /// Bytes gather in pieces of about this size.
@@ -121,8 +122,7 @@ impl Spool {
             self.pieces.push_back(Arc::new(std::mem::replace(&mut self.last, next)));
         }
         self.hear();
-        let memory_bytes =
-            crate::memory::allowance(self.config.size(Name::Maxmemory), MEMORY_BYTES);
+        let memory_bytes = memory::allowance(self.config.size(Name::Maxmemory), MEMORY_BYTES);
         while !self.is_full
             && self.bytes - self.leaving.1 > memory_bytes as u64
             && let Some(piece) = self.pieces.get(self.leaving.0).cloned()
@@ -206,7 +206,7 @@ impl Spool {
                 let thread = std::thread::Builder::new().name("spool".to_owned());
                 let config = Arc::clone(&self.config);
                 thread.spawn(move || {
-                    crate::processors::bind(&config, Name::BgsaveCpulist);
+                    cpu_affinity::bind(&config, Name::BgsaveCpulist);
                     serve(&directory, &inbox, &answers, &core);
                 })?;
                 self.thread.insert((orders, done))
@@ -266,7 +266,7 @@ mod tests {
         let beside = std::env::current_exe().unwrap().with_file_name("");
         for (directory, has_file) in [(beside.clone(), true), (beside.join("absent"), false)] {
             let (core, woken) = mailbox(None);
-            let config = crate::core::tests::core().shared.config.load_full();
+            let config = crate::engine::core::tests::core().shared.config.load_full();
             let (mut spool, mut all) = (Spool::new(directory, config, core), Vec::new());
             for n in 0..250 {
                 let piece = vec![n; 100_003];

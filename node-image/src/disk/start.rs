@@ -6,13 +6,14 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use super::keeper::{self, ToKeeper};
+use super::nodes_conf::{self, ToKeeper};
 use super::status::{self, DiskStatus};
 use super::{ToDisk, fence_path, mark_path, path_in_dir, thread};
-use crate::config::{Config, Name};
-use crate::messages::{Outbox, ToBus, ToCore, mailbox};
-use crate::shared::Shared;
-use crate::stats::Gauge;
+use crate::base::stats::Gauge;
+use crate::cluster_bus::ToBus;
+use crate::config::{Config, Name, cpu_affinity};
+use crate::messages::shared::Shared;
+use crate::messages::{Outbox, ToCore, mailbox};
 
 /// Starts both, and the thread that measures free space. Returns the way to the writer.
 pub(crate) fn start_all(
@@ -43,7 +44,7 @@ fn start_keeper_with(
     let (to_keeper, mailbox) = mailbox(None);
     if config.cluster_enabled() {
         let path = path_in_dir(config, config.text(Name::ClusterConfigFile));
-        keeper::start_with(path, mailbox, bus, status)?;
+        nodes_conf::start_with(path, mailbox, bus, status)?;
     }
     Ok(to_keeper)
 }
@@ -88,7 +89,7 @@ fn start_with(
         waiting_bytes,
     };
     let run = move || {
-        crate::processors::bind(&config, Name::BioCpulist);
+        cpu_affinity::bind(&config, Name::BioCpulist);
         thread::run(setup, &inbox);
     };
     std::thread::Builder::new().name("disk".into()).spawn(run).map(drop)

@@ -12,7 +12,7 @@ use arc_swap::ArcSwapOption;
 use holdfast_wire::state::VolumeState;
 
 use crate::config::Name;
-use crate::shared::Shared;
+use crate::messages::shared::Shared;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 

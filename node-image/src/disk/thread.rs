@@ -1,7 +1,7 @@
 //! The disk thread: the one that appends and syncs data.
 //!
 //! It takes what waits in its mailbox as one batch, so that one fsync covers every append of the
-//! batch (group commit), and then answers. nodes.conf has a thread of its own (`keeper.rs`), so
+//! batch (group commit), and then answers. nodes.conf has a thread of its own (`nodes_conf.rs`), so
 //! that votes do not wait for data. Replies wait for this thread's `write` under every policy, so
 //! what is slow and need not be in order with the appends runs on a second thread (`sync.rs`).
 //!
@@ -18,15 +18,18 @@ use std::time::{Duration, Instant};
 
 use holdfast_store::aof::batch::{BatchLine, StreamNames};
 
-use super::keeper::ToKeeper;
-use super::{FromDisk, Fsync, ToDisk, durable};
-use crate::aof::scribe::Batch;
-use crate::aof::set::{self, AofError, AofNames, AofSet};
-use crate::latency::Event;
-use crate::messages::{Outbox, ToBus, ToCore};
-use crate::stats::Gauge;
-pub(super) use sync::start_background;
+use super::aof_files::{self, AofError, AofNames, AofSet};
+use super::batch_writer::Batch;
+use super::nodes_conf::ToKeeper;
+use super::{FromDisk, Fsync, ToDisk};
+use crate::base::durable;
+use crate::base::stats::Gauge;
+use crate::cluster_bus::ToBus;
+use crate::engine::stats::latency::events::Event;
+use crate::messages::{Outbox, ToCore};
 use sync::{Job, Syncing};
+
+pub(super) use sync::start_background;
 
 /// Messages taken before the batch is written.
 const BATCH_MESSAGES_MAX: usize = 1024;
@@ -179,13 +182,13 @@ impl Disk {
             ToDisk::Condemn { names } => {
                 // Asked again, the new data may have its manifest already.
                 let is_over = self.set.as_ref().is_some_and(AofSet::is_named);
-                let condemned = if is_over { Ok(()) } else { set::condemn(&names) };
+                let condemned = if is_over { Ok(()) } else { aof_files::condemn(&names) };
                 self.tell(FromDisk::Condemned(condemned.map_err(|error| error.to_string())));
             }
             // One that is being written holds what the snapshot does, and more.
             ToDisk::Retire { .. } if self.set.is_some() => {}
             ToDisk::Retire { names } => {
-                if let Err(error) = set::retire(&names) {
+                if let Err(error) = aof_files::retire(&names) {
                     tracing::warn!("The old append only file stays beside its snapshot: {error}");
                 }
             }

@@ -3,9 +3,9 @@
 use holdfast_store::number::parse_i64;
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::acl::commands::{CATEGORIES, of_category};
-use crate::acl::{Entry, Selector};
 use crate::commands::{CommandError, Ctx, Outcome};
+use crate::engine::acl::commands::{CATEGORIES, of_category};
+use crate::engine::acl::{Entry, Selector};
 
 /// Refusals that ACL LOG shows without a number.
 const SHOWN: usize = 10;

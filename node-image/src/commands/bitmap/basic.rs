@@ -5,10 +5,10 @@ use holdfast_store::number::parse_i64;
 use holdfast_store::{StringValue, Value};
 
 use super::offset;
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
 
 /// `SETBIT key offset value`
 pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {

@@ -5,10 +5,10 @@ use holdfast_store::bits::{FieldType, Overflow};
 use holdfast_store::number::parse_i64;
 
 use super::{BAD_OFFSET, offset};
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
 
 /// One subcommand.
 struct Step {

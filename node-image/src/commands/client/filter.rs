@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use holdfast_store::number::parse_i64;
 
 use super::listing::flags;
-use crate::clients::{Client, ClientKind};
 use crate::commands::CommandError;
-use crate::core::Core;
+use crate::engine::clients::{Client, ClientKind};
+use crate::engine::core::Core;
 
 /// Letters that a client can have in CLIENT LIST, with those of Valkey that none has here.
 const FLAGS: &[u8] = b"AbcdeiINOPrRStTuUxMB";

@@ -8,11 +8,11 @@ use holdfast_store::number::parse_i64;
 use holdfast_wire::resp::Protocol;
 
 use super::filter::Filter;
-use crate::clients::{Client, ClientId, ClientKind};
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx, Outcome, table};
-use crate::core::Core;
-use crate::replication::link;
+use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::core::Core;
+use crate::engine::replication::link;
 
 pub(super) fn kill(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     if let [_, _, address] = args {

@@ -1,14 +1,14 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: asking to be told of changes.
 //!
-//! Not known here: who is told, and when (`crate::tracking`).
+//! Not known here: who is told, and when (`crate::engine::clients::tracking`).
 
 use holdfast_store::number::parse_i64;
 
 use super::me;
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
-use crate::tracking::Tracking;
+use crate::engine::clients::tracking::Tracking;
+use crate::engine::keyspace::access::{DONE, Ended};
 
 fn text(text: &'static str) -> CommandError {
     CommandError::new(text)

@@ -15,9 +15,9 @@ use holdfast_wire::slot::{SLOTS, Slot, key_slot, tag_of_slot};
 
 use crate::commands::generic::{ScanOptions, look_at_keys};
 use crate::commands::parse::is_word;
-use crate::commands::spec::KeyUse;
 use crate::commands::{CommandError, Ctx, Outcome};
-use crate::core::Core;
+use crate::engine::core::Core;
+use crate::engine::dispatch::spec::KeyUse;
 
 const INVALID: CommandError = CommandError::new("ERR Invalid cursor");
 

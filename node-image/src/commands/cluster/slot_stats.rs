@@ -5,8 +5,8 @@
 use holdfast_store::number::parse_i64;
 use holdfast_wire::slot::{SLOTS, Slot};
 
-use super::{CommandError, Ctx, Outcome};
 use crate::commands::parse::is_word;
+use crate::commands::{CommandError, Ctx, Outcome};
 
 /// What slots can be ordered by, with its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

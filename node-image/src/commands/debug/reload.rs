@@ -3,8 +3,9 @@
 //! Not known here: formats.
 
 use super::allowed;
-use crate::aof::boot::Over;
 use crate::commands::{CommandError, Ctx, Outcome};
+use crate::engine::persistence::boot::{self, Over};
+use crate::engine::persistence::{self, save};
 
 pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     allowed(ctx)?;
@@ -18,7 +19,7 @@ pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comma
         }
     }
     if saves {
-        let saved = crate::aof::save::save_now(ctx.core);
+        let saved = save::save_now(ctx.core);
         saved.map_err(|error| CommandError::text(format!("ERR {error}")))?;
     }
     let core = &mut *ctx.core;
@@ -30,7 +31,7 @@ pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comma
         libraries = Some(std::mem::take(&mut core.functions));
         over = Over::Nothing;
     }
-    if let Err(error) = crate::aof::boot::reload_snapshot(core, over) {
+    if let Err(error) = boot::reload_snapshot(core, over) {
         if let Some(libraries) = libraries {
             core.functions = libraries;
         }
@@ -48,5 +49,5 @@ pub(super) fn load_aof(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, Comman
         // The rest of a transaction would run before the data is replaced.
         return Err(CommandError::new("ERR DEBUG LOADAOF is not possible inside a transaction"));
     }
-    crate::aof::want_reload(ctx.core, ctx.client).map(Outcome::Promised)
+    persistence::want_reload(ctx.core, ctx.client).map(Outcome::Promised)
 }

@@ -1,11 +1,10 @@
 //! Whether keys are there, deleting, naming and copying them.
 
-use crate::commands::connection;
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer_32, integer_or, is_word};
-use crate::commands::{CommandError, Ctx};
+use crate::commands::{CommandError, Ctx, connection};
 use crate::config::Name;
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
 
 const SAME_OBJECT: CommandError =
     CommandError::new("ERR source and destination objects are the same");

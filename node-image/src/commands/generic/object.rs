@@ -2,9 +2,9 @@
 
 use holdfast_store::{StringValue, Tracking, Value};
 
-use crate::commands::keyspace::{DONE, Ended};
-use crate::commands::spec::KeyUse;
 use crate::commands::{Command, CommandError, Ctx, Flags, Group, KeySpec};
+use crate::engine::dispatch::spec::KeyUse;
+use crate::engine::keyspace::access::{DONE, Ended};
 
 /// Subcommands of OBJECT.
 pub(super) const SUBCOMMANDS: &[Command] = &[

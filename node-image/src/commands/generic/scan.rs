@@ -9,9 +9,9 @@ use holdfast_store::{KeyView, glob};
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::Slot;
 
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
+use crate::engine::keyspace::access::{DONE, Ended};
 
 /// What a step of SCAN or of a sister is asked for.
 pub(in crate::commands) struct ScanOptions<'a> {

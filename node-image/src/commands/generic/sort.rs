@@ -10,10 +10,11 @@ use holdfast_store::Value;
 use holdfast_store::float;
 use holdfast_store::list::{End, List};
 
-use crate::commands::keyspace::{DONE, Ended, Keyspace};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse};
-use crate::notify::EventClass;
+use crate::engine::acl;
+use crate::engine::keyspace::access::{DONE, Ended, Keyspace};
+use crate::engine::keyspace::notify::EventClass;
 
 /// The collection, and the key behind the last STORE. What BY and GET read is not told: these
 /// keys follow from the elements.
@@ -239,8 +240,7 @@ fn elements(
 
 fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> Ended {
     let cluster = ctx.core.is_cluster();
-    let reads_all =
-        ctx.is_replay() || crate::acl::reads_all_keys(ctx.core, ctx.client, ctx.command, args);
+    let reads_all = ctx.is_replay() || acl::reads_all_keys(ctx.core, ctx.client, ctx.command, args);
     let patterns = |option: &str| match (cluster, reads_all) {
         (true, _) => {
             Err(CommandError::text(format!("ERR {option} option of SORT denied in Cluster mode.")))

@@ -6,13 +6,13 @@ use holdfast_store::float;
 use holdfast_store::geo::{Point, Shape};
 use holdfast_store::sorted_set::SortedSet;
 
-use super::change::point;
-use super::look::{place_of, unit, write_distance, write_point};
-use crate::commands::keyspace::{DONE, Ended};
+use super::add::point;
+use super::read::{place_of, unit, write_distance, write_point};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::sorted_set::bounds::Scores;
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
 
 /// How the middle and the shape are told, and whether the result may be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

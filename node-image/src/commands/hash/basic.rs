@@ -8,10 +8,10 @@ use holdfast_store::float::{self, FloatError};
 use holdfast_store::hash::HashView;
 use holdfast_store::number::{IntText, parse_i64};
 
-use crate::commands::keyspace::{DONE, Ended, Missing, answer_text};
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing, answer_text};
+use crate::engine::keyspace::notify::EventClass;
 
 /// Sets the pairs behind the key: how many fields are new.
 fn set_pairs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<i64, CommandError> {

@@ -8,10 +8,10 @@ use holdfast_store::number::IntText;
 
 use super::fields::{self, NOT_AS_MANY};
 use crate::commands::expire::{Conditions, seconds};
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;

@@ -5,10 +5,10 @@ use holdfast_store::string::Text;
 use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::generic::scan::{ScanOptions, write_scan};
-use crate::commands::keyspace::{DONE, Ended, answer_text};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::sample::distinct;
 use crate::commands::{CommandError, Ctx};
+use crate::engine::keyspace::access::{DONE, Ended, answer_text};
 
 type Pair<'a> = (Text<'a>, Text<'a>);
 

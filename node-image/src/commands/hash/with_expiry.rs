@@ -7,10 +7,10 @@ use holdfast_store::number::IntText;
 
 use super::expiry::{Changed, point_ms};
 use super::fields::{self, NOT_AS_MANY};
-use crate::commands::keyspace::{DONE, Ended, Missing, answer_text};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing, answer_text};
+use crate::engine::keyspace::notify::EventClass;
 
 /// What an option says about the expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -2,14 +2,14 @@
 //!
 //! What the allocator holds in reserve is not told by it: the kernel's number of resident bytes is
 //! the truth about the process, and stands beside what is counted. Not known here: how it is
-//! counted (`crate::memory`).
+//! counted (`crate::engine::keyspace::memory`).
 
 use std::fmt::Write as _;
 
 use super::human;
 use crate::config::Name;
-use crate::core::Core;
-use crate::memory::{Usage, kernel_bytes};
+use crate::engine::core::Core;
+use crate::engine::keyspace::memory::{Usage, kernel_bytes};
 
 /// Shares as percents.
 fn share(part: usize, whole: usize) -> f64 {

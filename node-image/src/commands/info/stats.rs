@@ -5,8 +5,8 @@
 use std::fmt::Write as _;
 
 use crate::config::Name;
-use crate::core::Core;
-use crate::observed::full_name;
+use crate::engine::core::Core;
+use crate::engine::stats::command_stats::full_name;
 
 fn traffic(core: &Core, out: &mut String) {
     let stats = &core.shared.stats;

@@ -6,10 +6,10 @@
 use holdfast_store::list::{End, List};
 use holdfast_store::number::IntText;
 
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{count, is_word, pop_many};
 use crate::commands::{CommandError, Ctx, Outcome};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// The end that a word means.
 pub(in crate::commands) fn end(arg: &[u8]) -> Result<End, CommandError> {

@@ -5,8 +5,8 @@ use holdfast_store::set::Set;
 
 use crate::commands::Ctx;
 use crate::commands::generic::scan::{ScanOptions, write_scan};
-use crate::commands::keyspace::{DONE, Ended, Missing};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// `SADD key member...`
 pub(super) fn sadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {

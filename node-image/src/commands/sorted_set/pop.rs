@@ -7,10 +7,10 @@ use holdfast_store::number::IntText;
 use holdfast_store::string::Text;
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{count, is_word, pop_many};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// An end of a sorted set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

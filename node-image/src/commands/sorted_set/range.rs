@@ -3,11 +3,11 @@
 use holdfast_store::sorted_set::SortedSet;
 
 use super::bounds::{By, Part, Range};
-use super::look::{open, write};
-use crate::commands::keyspace::{DONE, Ended, Missing};
+use super::read::{open, write};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// Which words a command understands, and what it means without them.
 #[derive(Debug, Clone, Copy)]

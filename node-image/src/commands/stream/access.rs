@@ -7,8 +7,8 @@ use holdfast_store::stream::{Entry, Stream, StreamId};
 use holdfast_store::{Limits, Value};
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::keyspace::{Keyspace, Missing};
 use crate::commands::{CommandError, Ctx};
+use crate::engine::keyspace::access::{Keyspace, Missing};
 
 impl Keyspace<'_> {
     /// The stream of a key.

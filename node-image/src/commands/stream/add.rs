@@ -11,10 +11,10 @@ use holdfast_store::Limits;
 use holdfast_store::stream::{ENTRY_BYTES_MAX, Stream, StreamId, Trim};
 
 use super::ids::{self, NewId};
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, Origin};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// How a stream is trimmed.
 #[derive(Debug, Clone, Copy)]

@@ -1,8 +1,8 @@
 //! XCLAIM and XAUTOCLAIM: pending entries get another consumer.
 //!
-//! Replicas and the file get XCLAIM with absolute times and counts (`claims.rs`). An entry that is
-//! no longer in the stream stops being pending; the same XCLAIM tells it, since it finds no entry
-//! there either.
+//! Replicas and the file get XCLAIM with absolute times and counts (`propagate.rs`). An entry that
+//! is no longer in the stream stops being pending; the same XCLAIM tells it, since it finds no
+//! entry there either.
 //!
 //! Not known here: how entries became pending.
 
@@ -10,12 +10,12 @@ use holdfast_store::stream::{Group, Log, Pending, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;
 
 use super::access::{no_group, write_entry, write_id};
-use super::claims::Claims;
 use super::ids;
-use crate::commands::keyspace::{DONE, Ended, Missing};
+use super::propagate::Claims;
 use crate::commands::parse::{integer_or, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// XAUTOCLAIM looks at so many entries for each one that it may claim.
 const LOOKS_PER_CLAIM: usize = 10;

@@ -8,10 +8,10 @@ use super::access::no_such_group;
 use super::ids;
 use super::range::id_list;
 use crate::commands::client::write_help;
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 const HELP: &[&str] = &[
     "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

@@ -7,9 +7,9 @@ use holdfast_wire::resp::ReplyBuf;
 
 use super::access::{no_such_group, write_entry, write_id};
 use crate::commands::client::write_help;
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
+use crate::engine::keyspace::access::{DONE, Ended};
 
 const HELP: &[&str] = &[
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

@@ -8,9 +8,9 @@ use holdfast_wire::resp::ReplyBuf;
 use super::access::{no_group, write_id};
 use super::ids;
 use super::range::entry_count;
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
+use crate::engine::keyspace::access::{DONE, Ended};
 
 /// Which entries are listed.
 struct Filter<'a> {

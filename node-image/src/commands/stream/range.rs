@@ -7,10 +7,10 @@ use holdfast_wire::resp::ReplyBuf;
 
 use super::access::write_entry;
 use super::ids;
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// `XLEN key`
 pub(super) fn xlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {

@@ -1,7 +1,7 @@
 //! XREAD and XREADGROUP: what is new in several streams, or a consumer's own history.
 //!
 //! A command that waits is run again as a request in which `$` has become the id that it meant.
-//! What a group gives to a consumer reaches replicas as XCLAIM (`claims.rs`), and as the group's
+//! What a group gives to a consumer reaches replicas as XCLAIM (`propagate.rs`), and as the group's
 //! new position; history changes only when and how often an entry was given, which replicas are
 //! not told.
 //!
@@ -11,13 +11,13 @@ use holdfast_store::stream::{Group, Log, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;
 
 use super::access::{no_group, write_entry, write_id};
-use super::claims::Claims;
 use super::ids;
+use super::propagate::Claims;
 use super::range::entry_count;
-use crate::commands::keyspace::{DONE, Ended, Missing};
 use crate::commands::parse::{integer_or, is_word};
 use crate::commands::{Block, CommandError, Ctx, Outcome, TimeoutReply};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::notify::EventClass;
 
 /// A client that waited and gave no COUNT gets no more at once.
 const WOKEN_COUNT: usize = 1000;

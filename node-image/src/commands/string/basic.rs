@@ -6,10 +6,10 @@
 use holdfast_store::StringValue;
 use holdfast_store::number::IntText;
 
-use crate::commands::keyspace::{DONE, Ended, answer_text};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended, answer_text};
+use crate::engine::keyspace::notify::EventClass;
 
 /// What an option says about the expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

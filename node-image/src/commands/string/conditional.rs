@@ -5,10 +5,10 @@
 use holdfast_store::number::parse_i64;
 
 use super::basic::{Expiry, ExpiryWord, store_keeping_expiry, store_string};
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
-use crate::notify::EventClass;
+use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::notify::EventClass;
 
 /// `DELIFEQ key value`
 pub(super) fn delifeq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {

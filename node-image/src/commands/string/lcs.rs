@@ -7,10 +7,10 @@
 use holdfast_store::Value;
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::keyspace::{DONE, Ended};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
+use crate::engine::keyspace::access::{DONE, Ended};
 
 #[derive(Debug, Default)]
 struct Options {

@@ -15,11 +15,13 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use super::Disk;
-use crate::aof::set::{AofError, AofSet, BackgroundSync};
-use crate::config::{Config, Name};
-use crate::disk::{FromDisk, Fsync, ToDisk, durable};
-use crate::latency::Event;
-use crate::messages::{Outbox, ToBus, ToCore, mailbox};
+use crate::base::durable;
+use crate::cluster_bus::ToBus;
+use crate::config::{Config, Name, cpu_affinity};
+use crate::disk::aof_files::{AofError, AofSet, BackgroundSync};
+use crate::disk::{FromDisk, Fsync, ToDisk};
+use crate::engine::stats::latency::events::Event;
+use crate::messages::{Outbox, ToCore, mailbox};
 
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 /// Appends wait for a running fsync once they are this far ahead of it. The loader accepts a hole
@@ -41,7 +43,7 @@ pub(super) struct Syncing {
 pub(crate) fn start_background(config: Arc<Config>) -> std::io::Result<Outbox<Job>> {
     let (outbox, jobs) = mailbox::<Job>(None);
     let run = move || {
-        crate::processors::bind(&config, Name::BioCpulist);
+        cpu_affinity::bind(&config, Name::BioCpulist);
         jobs.iter().for_each(|job| job());
     };
     std::thread::Builder::new().name("fsync".into()).spawn(run).map(|_| outbox)

@@ -1,9 +1,9 @@
 //! What the disk thread says when the disk does not do what it should.
 
-mod lives;
+mod crashes;
 
 use super::*;
-use crate::aof::set::tests::names;
+use crate::disk::aof_files::tests::names;
 use crate::messages::mailbox;
 
 fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
@@ -148,7 +148,7 @@ fn an_order_to_put_the_old_set_aside_that_comes_late_spares_the_new_one() {
     world.disk.take(ToDisk::AdoptBase { attempt: 1, temporary });
     world.disk.take(ToDisk::Condemn { names: names.clone() });
     assert!(matches!(world.told().last(), Some(FromDisk::Condemned(Ok(())))));
-    assert!(set::exists(&names));
+    assert!(aof_files::exists(&names));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_background_fsync_covers_only_what_was_written_before_it() {
 /// to synced data from a tail that a power loss tore.
 #[test]
 fn a_page_that_is_lost_after_its_background_fsync_is_damage_and_not_a_torn_tail() {
-    use crate::aof::load::{LoadOptions, Loader};
+    use crate::disk::load::{LoadOptions, Loader};
     for (is_finished, is_refused) in [(false, false), (true, true)] {
         let mut world = World::new();
         (1..400).for_each(|n| world.append(14 * n));

@@ -1,0 +1,135 @@
+//! The allocator, mimalloc, and when it gives free pages back to the kernel.
+//!
+//! By itself it does so in the course of some later allocation: on the core, whose clients wait
+//! meanwhile, and never on a quiet node. So a thread does it every ten seconds, and sooner when
+//! memory is short (`engine/keyspace/memory/resident.rs`). Not known here: why pages are free.
+
+use std::alloc::{GlobalAlloc, Layout};
+use std::ffi::{c_int, c_void};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::Thread;
+use std::time::Duration;
+
+use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_thread_init};
+use mimalloc::MiMalloc;
+
+use crate::config::table::Name;
+use crate::config::{Config, cpu_affinity};
+
+/// `mi_option_purge_delay` of mimalloc.h, in milliseconds; the binding has no name for it.
+const PURGE_DELAY: mi_option_t = 15;
+/// So long that the allocator never comes first.
+const AN_HOUR_MS: std::ffi::c_long = 3_600_000;
+/// As with Redis' jemalloc. Most free pages are buffers' that are used again at once, and each
+/// that was given back costs the core a fault.
+const EVERY: Duration = Duration::from_secs(10);
+
+/// Blocks of these sizes share pages of 512 KiB or 4 MiB, which mimalloc returns only when all
+/// their blocks are free. Larger blocks have pages of their own.
+const LARGE_BLOCK_BYTES: std::ops::RangeInclusive<usize> = 16 << 10..=512 << 10;
+/// Linux's value on every architecture that Rust supports.
+const MADV_DONTNEED: c_int = 4;
+
+static GIVER: OnceLock<Thread> = OnceLock::new();
+static RELEASES_ON_FREE: AtomicBool = AtomicBool::new(false);
+
+#[allow(unsafe_code)]
+unsafe extern "C" {
+    fn madvise(address: *mut c_void, bytes: usize, advice: c_int) -> c_int;
+    safe fn getpagesize() -> c_int;
+}
+
+/// mimalloc. While memory is short, a large block is returned to the kernel as it is freed, so
+/// that the few values that survive an eviction do not keep megabytes resident each.
+#[derive(Debug)]
+pub struct Allocator;
+
+// SAFETY: every call is passed on to mimalloc with its arguments unchanged.
+#[allow(unsafe_code)]
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's contract is mimalloc's.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's contract is mimalloc's.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        // SAFETY: the caller's contract is mimalloc's.
+        unsafe { MiMalloc.realloc(block, layout, bytes) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if LARGE_BLOCK_BYTES.contains(&layout.size()) && RELEASES_ON_FREE.load(Ordering::Relaxed) {
+            let page = getpagesize() as usize;
+            let skipped = block.addr().next_multiple_of(page) - block.addr();
+            let bytes = layout.size().saturating_sub(skipped) / page * page;
+            if bytes > 0 {
+                // SAFETY: these whole pages lie inside the block, which the caller still owns and
+                // whose contents are dead. They stay mapped. A failure leaves them resident.
+                unsafe { madvise(block.add(skipped).cast(), bytes, MADV_DONTNEED) };
+            }
+        }
+        // SAFETY: the caller's contract is mimalloc's.
+        unsafe { MiMalloc.dealloc(block, layout) };
+    }
+}
+
+/// Whether large blocks are returned as they are freed, which costs page faults on their reuse.
+pub(crate) fn release_on_free(is_on: bool) {
+    RELEASES_ON_FREE.store(is_on, Ordering::Relaxed);
+}
+
+/// Starts the thread. To be called while the process has no other.
+#[allow(unsafe_code)]
+pub(crate) fn start(config: Config) -> std::io::Result<()> {
+    // SAFETY: it takes no pointer, and no other thread reads options yet.
+    unsafe { mi_option_set(PURGE_DELAY, AN_HOUR_MS) };
+    let giver = std::thread::Builder::new().name("give-back".to_owned()).spawn(move || {
+        cpu_affinity::bind(&config, Name::BioCpulist);
+        loop {
+            std::thread::park_timeout(EVERY);
+            give_back_now();
+        }
+    })?;
+    GIVER.get_or_init(|| giver.thread().clone());
+    Ok(())
+}
+
+/// Gives free pages back on the calling thread.
+#[allow(unsafe_code)]
+pub(crate) fn give_back_now() {
+    // SAFETY: neither takes a pointer, and any thread may call them at any time.
+    unsafe {
+        mi_thread_init();
+        mi_collect(true);
+    }
+}
+
+/// Has the background thread give free pages back now.
+pub(crate) fn give_back() {
+    if let Some(giver) = GIVER.get() {
+        giver.unpark();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[allow(unsafe_code)]
+    fn the_number_of_the_option_is_still_that_of_the_delay() {
+        // SAFETY: it takes no pointer, and no test sets an option.
+        let delay_ms = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
+        assert_eq!(delay_ms, 1000, "its default");
+    }
+}

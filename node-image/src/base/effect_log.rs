@@ -1,0 +1,598 @@
+//! The effect log: every change of the data, in order, as a replica must run it.
+//!
+//! Replicas, the append-only file, slot migrations and the backlog all read this log; nothing is
+//! propagated in another way. It is a stream of RESP requests with an offset (bytes since the
+//! replication id began). The newest part stays in memory, as a ring:
+//!
+//!   offset   start() ............ turn_start ........ end()
+//!            | backlog            | this loop turn    |
+//!
+//! Readers look at the log once a loop turn: [`EffectLog::turn`] has a mark for each entry of the
+//! turn, [`EffectLog::copy`] gives bytes of any part that is still there. After that the turn is
+//! closed and the ring is cut to its size. Its room is taken from the start, so that a node does
+//! not grow by it later; only a turn that writes more than all of it makes it larger for a while.
+//!
+//! A reply may depend on the log: [`EffectLog::released`] says up to which offset replies may
+//! leave. Not known here: clients, files, and who follows.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use holdfast_wire::resp::request::{encode_into, encoded_len};
+use holdfast_wire::slot::Slot;
+
+/// What an entry of the log is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EntryKind {
+    /// A change.
+    Effect,
+    /// `SELECT`, put in by the log when the database changes.
+    Select,
+    /// `MULTI` or `EXEC`, put in by the log around the effects of one unit.
+    Bracket,
+    /// What changes nothing: PING, REPLCONF, a published message.
+    Filler,
+}
+
+/// One entry of this turn.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mark {
+    /// What it is.
+    pub kind: EntryKind,
+    /// Its database.
+    pub db: usize,
+    /// Its slot, in cluster mode, when it has keys.
+    pub slot: Option<Slot>,
+    /// Where it lies, as offsets.
+    pub range: Range<u64>,
+}
+
+/// One change on its way into the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Effect {
+    /// Its database.
+    pub db: usize,
+    /// Its slot, in cluster mode.
+    pub slot: Option<Slot>,
+    /// False for a message, which files leave out.
+    pub changes: bool,
+    /// It has nothing to do with the others (see [`Unit::push_loose`]).
+    loose: bool,
+    /// The request, encoded.
+    pub bytes: Range<usize>,
+}
+
+/// A place in a [`Unit`].
+#[derive(Debug, Clone, Copy)]
+pub struct UnitMark {
+    effects: usize,
+    /// All effects before it are loose.
+    loose: bool,
+}
+
+/// The effects of one unit of work: a command, or all commands of a transaction.
+#[derive(Debug, Default)]
+pub struct Unit {
+    effects: Vec<Effect>,
+    bytes: Vec<u8>,
+    loose: bool,
+    is_void: bool,
+}
+
+impl Unit {
+    /// Adds an effect that has nothing to do with the others, such as the end of a key whose time
+    /// was over: alone or among its like it needs no transaction.
+    pub fn push_loose<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, args: &[A]) {
+        let loose = self.loose || self.is_empty();
+        self.push(db, slot, args);
+        self.loose = loose;
+        if let Some(effect) = self.effects.last_mut() {
+            effect.loose = true;
+        }
+    }
+
+    /// Adds an effect.
+    pub fn push<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, args: &[A]) {
+        self.loose = false;
+        self.add(db, slot, true, args);
+    }
+
+    /// Adds a published message: replicas run it, but it changes nothing.
+    pub fn push_message<A: AsRef<[u8]>>(&mut self, db: usize, args: &[A]) {
+        self.add(db, None, false, args);
+    }
+
+    fn add<A: AsRef<[u8]>>(&mut self, db: usize, slot: Option<Slot>, changes: bool, args: &[A]) {
+        let start = self.bytes.len();
+        // In one step: a large request would be copied at each doubling.
+        self.bytes.reserve(encoded_len(args));
+        encode_into(&mut self.bytes, args);
+        let bytes = start..self.bytes.len();
+        self.effects.push(Effect { db, slot, changes, loose: false, bytes });
+    }
+
+    /// Makes room for effects of so many bytes, if there is memory for that.
+    pub fn reserve(&mut self, bytes: usize) {
+        let _ = self.bytes.try_reserve(bytes);
+    }
+
+    /// Frees the room that a large write has left, which `maxmemory` does not count.
+    pub(crate) fn trim(&mut self) {
+        const KEPT_BYTES: usize = 64 * 1024;
+        self.bytes.shrink_to(KEPT_BYTES);
+        self.effects.shrink_to(KEPT_BYTES / size_of::<Effect>());
+    }
+
+    /// How much is in it, for [`Unit::forget_since`].
+    pub fn mark(&self) -> UnitMark {
+        UnitMark { effects: self.effects.len(), loose: self.loose }
+    }
+
+    /// Forgets the effects that were added since the mark, but for loose ones: whatever a script
+    /// wishes, a key whose time was over must go on replicas, too.
+    pub fn forget_since(&mut self, mark: UnitMark) {
+        let Some(first) = self.effects.get(mark.effects) else { return };
+        let begin = first.bytes.start;
+        let since = self.bytes.split_off(begin);
+        self.loose = mark.loose || mark.effects == 0;
+        for mut effect in self.effects.split_off(mark.effects) {
+            if effect.loose {
+                let bytes = effect.bytes.start - begin..effect.bytes.end - begin;
+                effect.bytes.start = self.bytes.len();
+                self.bytes.extend_from_slice(since.get(bytes).unwrap_or_default());
+                effect.bytes.end = self.bytes.len();
+                self.effects.push(effect);
+            }
+        }
+        self.loose &= !self.effects.is_empty();
+    }
+
+    /// Keeps the whole unit out of the log, with what is still added to it.
+    pub fn make_void(&mut self) {
+        self.is_void = true;
+    }
+
+    /// True when nothing has changed.
+    pub fn is_empty(&self) -> bool {
+        self.effects.is_empty()
+    }
+
+    /// Number of effects.
+    pub fn len(&self) -> usize {
+        self.effects.len()
+    }
+}
+
+/// The log.
+#[derive(Debug)]
+pub struct EffectLog {
+    ring: VecDeque<u8>,
+    end: u64,
+    backlog_bytes_max: usize,
+    selected_db: Option<usize>,
+    turn: Vec<Mark>,
+    released: u64,
+    holds_replies: bool,
+}
+
+/// Room for a backlog of that size, and for what a turn adds before the oldest bytes go.
+fn room(backlog_bytes_max: usize) -> usize {
+    backlog_bytes_max.saturating_add(backlog_bytes_max / 16).saturating_add(16 * 1024)
+}
+
+impl EffectLog {
+    /// An empty log that keeps this many bytes.
+    pub fn new(backlog_bytes_max: usize) -> Self {
+        let mut log = EffectLog {
+            ring: VecDeque::new(),
+            end: 0,
+            backlog_bytes_max,
+            selected_db: None,
+            turn: Vec::new(),
+            released: 0,
+            holds_replies: false,
+        };
+        log.take_room();
+        log
+    }
+
+    /// Takes the room at once, as far as there is as much: a wish for more than the machine has is
+    /// one that the ring grows towards.
+    fn take_room(&mut self) {
+        let missing = self.room_bytes().saturating_sub(self.ring.len());
+        let _ = self.ring.try_reserve_exact(missing);
+    }
+
+    /// Offset behind the last entry.
+    pub fn end(&self) -> u64 {
+        self.end
+    }
+
+    /// Offset of the oldest byte that is still here.
+    pub fn start(&self) -> u64 {
+        self.end - self.ring.len() as u64
+    }
+
+    /// Bytes that are here.
+    pub fn len(&self) -> usize {
+        self.ring.len()
+    }
+
+    /// True when no bytes are here.
+    pub fn is_empty(&self) -> bool {
+        self.ring.is_empty()
+    }
+
+    /// How many bytes are kept for replicas that come back.
+    pub fn backlog_bytes_max(&self) -> usize {
+        self.backlog_bytes_max
+    }
+
+    /// What the ring takes of the heap as long as no turn writes more than all of it.
+    pub fn room_bytes(&self) -> usize {
+        room(self.backlog_bytes_max)
+    }
+
+    /// What it takes beyond that.
+    pub fn surplus_bytes(&self) -> usize {
+        self.ring.capacity().saturating_sub(self.room_bytes())
+    }
+
+    /// Gives back what a turn with many effects has taken; called a few times a second.
+    pub fn trim(&mut self) {
+        let room = self.room_bytes();
+        if self.ring.capacity() > room && self.ring.len() <= room {
+            self.ring.shrink_to(room);
+        }
+    }
+
+    /// Changes how many bytes are kept; takes effect when the turn ends.
+    pub fn set_backlog_bytes_max(&mut self, bytes: usize) {
+        self.backlog_bytes_max = bytes;
+        self.take_room();
+    }
+
+    /// Entries of this turn, in order.
+    pub fn turn(&self) -> &[Mark] {
+        &self.turn
+    }
+
+    /// Appends the effects of one unit, wrapped in MULTI and EXEC when there are several.
+    pub fn append_unit(&mut self, unit: &mut Unit) {
+        if unit.is_void {
+            *unit = Unit::default();
+            return;
+        }
+        let several = unit.effects.len() > 1 && !unit.loose;
+        let first_db = unit.effects.first().map_or(0, |effect| effect.db);
+        if several {
+            self.reserve(unit);
+            self.select(first_db);
+            self.append(EntryKind::Bracket, first_db, None, b"*1\r\n$5\r\nMULTI\r\n");
+        }
+        for effect in &unit.effects {
+            self.select(effect.db);
+            let bytes = unit.bytes.get(effect.bytes.clone()).unwrap_or_default();
+            let kind = if effect.changes { EntryKind::Effect } else { EntryKind::Filler };
+            self.append(kind, effect.db, effect.slot, bytes);
+        }
+        if several {
+            self.append(EntryKind::Bracket, first_db, None, b"*1\r\n$4\r\nEXEC\r\n");
+        }
+        unit.effects.clear();
+        unit.bytes.clear();
+        unit.loose = false;
+    }
+
+    /// Grows in one step for a unit that is larger than the ring: each doubling would be a copy.
+    fn reserve(&mut self, unit: &Unit) {
+        // MULTI, EXEC and some SELECTs.
+        const FRAMING_BYTES: usize = 1024;
+        if unit.bytes.len() > self.ring.capacity().max(self.room_bytes()) {
+            self.make_room(unit.bytes.len());
+            self.ring.reserve(unit.bytes.len() + FRAMING_BYTES);
+        }
+        self.turn.reserve(unit.effects.len() + 3);
+    }
+
+    /// Appends bytes of the primary's stream as they came, so that offsets stay the same all along
+    /// a chain of replicas.
+    pub fn append_raw(&mut self, kind: EntryKind, db: usize, slot: Option<Slot>, bytes: &[u8]) {
+        self.selected_db = None;
+        self.append(kind, db, slot, bytes);
+    }
+
+    /// Counts bytes that nobody reads. The log goes on behind them, and has nothing from before.
+    pub fn pass(&mut self, bytes: usize) {
+        if !self.ring.is_empty() || !self.turn.is_empty() {
+            self.ring.clear();
+            self.turn.clear();
+        }
+        self.end += bytes as u64;
+        self.selected_db = None;
+    }
+
+    fn select(&mut self, db: usize) {
+        if self.selected_db != Some(db) {
+            let mut bytes = Vec::with_capacity(32);
+            encode_into(&mut bytes, &["SELECT", &db.to_string()]);
+            self.append(EntryKind::Select, db, None, &bytes);
+            self.selected_db = Some(db);
+        }
+    }
+
+    fn append(&mut self, kind: EntryKind, db: usize, slot: Option<Slot>, bytes: &[u8]) {
+        let start = self.end;
+        self.make_room(bytes.len());
+        self.ring.extend(bytes);
+        self.end += bytes.len() as u64;
+        self.turn.push(Mark { kind, db, slot, range: start..self.end });
+    }
+
+    /// What is older than this turn gives way before the ring grows.
+    fn make_room(&mut self, bytes: usize) {
+        let room = self.ring.capacity().max(self.room_bytes());
+        let missing = (self.ring.len() + bytes).saturating_sub(room);
+        if missing > 0 {
+            let turn_start = self.turn.first().map_or(self.end, |mark| mark.range.start);
+            let older = (turn_start.max(self.start()) - self.start()) as usize;
+            self.ring.drain(..older.min(missing));
+        }
+    }
+
+    /// The database of whoever has read everything; the first one when the next effect selects its
+    /// own.
+    pub fn selected_db(&self) -> usize {
+        self.selected_db.unwrap_or(0)
+    }
+
+    /// Makes the next effect be preceded by a SELECT, for a reader that begins there.
+    pub fn forget_selected_db(&mut self) {
+        self.selected_db = None;
+    }
+
+    /// Copies a part of the log to the end of `out`; false when it is no longer (or not yet) here.
+    pub fn copy(&self, range: Range<u64>, out: &mut Vec<u8>) -> bool {
+        if range.start < self.start() || range.end > self.end || range.start > range.end {
+            return false;
+        }
+        let from = (range.start - self.start()) as usize;
+        let to = (range.end - self.start()) as usize;
+        let (older, newer) = self.ring.as_slices();
+        let split = older.len();
+        out.extend_from_slice(older.get(from.min(split)..to.min(split)).unwrap_or_default());
+        let (from, to) = (from.saturating_sub(split), to.saturating_sub(split));
+        out.extend_from_slice(newer.get(from..to).unwrap_or_default());
+        true
+    }
+
+    /// Closes the turn: readers have seen it. Called by the event loop, by nobody else.
+    pub fn end_turn(&mut self) {
+        self.turn.clear();
+        let surplus = self.ring.len().saturating_sub(self.backlog_bytes_max);
+        self.ring.drain(..surplus);
+    }
+
+    /// Forgets all bytes and goes on from `offset`: a replica that begins with a full sync.
+    pub fn restart_at(&mut self, offset: u64) {
+        self.ring.clear();
+        self.turn.clear();
+        self.end = offset;
+        self.released = offset;
+        self.selected_db = None;
+    }
+
+    /// Puts a part of the log back that a file has kept; what lies between is not there.
+    pub fn restore(&mut self, begin: u64, bytes: &[u8]) {
+        if self.end != begin {
+            self.restart_at(begin);
+        }
+        self.make_room(bytes.len());
+        self.ring.extend(bytes);
+        self.end += bytes.len() as u64;
+        self.released = self.end;
+        self.end_turn();
+    }
+
+    /// True while replies wait for [`EffectLog::release`] (an append-only file is open).
+    pub fn holds_replies(&self) -> bool {
+        self.holds_replies
+    }
+
+    /// Turns the waiting of replies on or off; off releases all.
+    pub fn hold_replies(&mut self, on: bool) {
+        self.holds_replies = on;
+    }
+
+    /// Replies that depend on an offset up to this one may leave.
+    pub fn released(&self) -> u64 {
+        if self.holds_replies { self.released } else { u64::MAX }
+    }
+
+    /// The log is safe up to `offset`.
+    pub fn release(&mut self, offset: u64) {
+        self.released = self.released.max(offset);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(log: &EffectLog) -> String {
+        let mut out = Vec::new();
+        assert!(log.copy(log.start()..log.end(), &mut out));
+        String::from_utf8(out).unwrap()
+    }
+
+    /// CONFIG SET repl-backlog-size with the largest number ended the process.
+    #[test]
+    fn a_wish_for_more_room_than_there_is_ends_nothing() {
+        let mut log = EffectLog::new(1024);
+        log.set_backlog_bytes_max(i64::MAX as usize);
+        let mut unit = Unit::default();
+        unit.push(0, None, &["DEL", "a"]);
+        for _ in 0..1000 {
+            unit.push(0, None, &["DEL", "a"]);
+            log.append_unit(&mut unit);
+            log.end_turn();
+        }
+        assert!(log.end() > 20_000 && log.start() == 0, "it grows towards it");
+        EffectLog::new(usize::MAX).trim();
+    }
+
+    #[test]
+    fn a_single_effect_stands_alone_behind_its_database() {
+        let mut log = EffectLog::new(1024);
+        let mut unit = Unit::default();
+        unit.push(0, None, &["DEL", "a"]);
+        log.append_unit(&mut unit);
+        unit.push(0, None, &["DEL", "b"]);
+        log.append_unit(&mut unit);
+        assert_eq!(
+            text(&log),
+            "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*2\r\n$3\r\nDEL\r\n$1\r\na\r\n\
+             *2\r\n$3\r\nDEL\r\n$1\r\nb\r\n"
+        );
+        assert_eq!(log.turn().len(), 3);
+    }
+
+    #[test]
+    fn several_effects_of_one_unit_are_a_transaction() {
+        let mut log = EffectLog::new(1024);
+        let mut unit = Unit::default();
+        unit.push(2, None, &["DEL", "a"]);
+        unit.push(2, None, &["DEL", "b"]);
+        log.append_unit(&mut unit);
+        let kinds: Vec<_> = log.turn().iter().map(|mark| mark.kind).collect();
+        use super::EntryKind::*;
+        assert_eq!(kinds, [Select, Bracket, Effect, Effect, Bracket]);
+    }
+
+    #[test]
+    fn what_ends_by_itself_makes_no_transaction_but_joins_one() {
+        use super::EntryKind::*;
+        let mut log = EffectLog::new(1024);
+        let mut unit = Unit::default();
+        unit.push_loose(2, None, &["DEL", "a"]);
+        unit.push_loose(2, None, &["DEL", "b"]);
+        log.append_unit(&mut unit);
+        unit.push_loose(2, None, &["DEL", "c"]);
+        unit.push(2, None, &["SET", "c", "d"]);
+        log.append_unit(&mut unit);
+        let kinds: Vec<_> = log.turn().iter().map(|mark| mark.kind).collect();
+        assert_eq!(kinds, [Select, Effect, Effect, Bracket, Effect, Effect, Bracket]);
+    }
+
+    /// A script that wants its changes kept from replicas once kept the end of a key from them.
+    #[test]
+    fn what_ends_by_itself_is_not_forgotten_with_the_changes_beside_it() {
+        let mut log = EffectLog::new(1024);
+        let mut unit = Unit::default();
+        unit.push_loose(2, None, &["DEL", "first"]);
+        let mark = unit.mark();
+        unit.forget_since(mark);
+        unit.push(2, None, &["SET", "a", "forgotten"]);
+        unit.push_loose(2, None, &["DEL", "second"]);
+        unit.push(2, None, &["SET", "b", "forgotten"]);
+        unit.push_loose(2, None, &["DEL", "third"]);
+        unit.forget_since(mark);
+        assert_eq!(unit.len(), 3);
+        log.append_unit(&mut unit);
+        let wanted = ["first", "second", "third"]
+            .map(|key| format!("*2\r\n$3\r\nDEL\r\n${}\r\n{key}\r\n", key.len()));
+        assert_eq!(text(&log), format!("*2\r\n$6\r\nSELECT\r\n$1\r\n2\r\n{}", wanted.concat()));
+        let mark = unit.mark();
+        unit.push(2, None, &["SET", "a", "forgotten"]);
+        unit.forget_since(mark);
+        assert!(unit.is_empty());
+    }
+
+    #[test]
+    fn the_ring_keeps_what_this_turn_wrote_and_then_only_its_size() {
+        let mut log = EffectLog::new(8);
+        log.append_raw(EntryKind::Filler, 0, None, b"0123456789abcdef");
+        assert_eq!(log.start(), 0);
+        log.end_turn();
+        assert_eq!((log.start(), log.end()), (8, 16));
+        let mut out = Vec::new();
+        assert!(log.copy(9..12, &mut out));
+        assert_eq!(out, b"9ab");
+        assert!(!log.copy(7..12, &mut out));
+        assert!(!log.copy(12..17, &mut out));
+    }
+
+    #[test]
+    fn the_ring_takes_its_room_at_once_and_grows_only_by_a_turn_that_needs_more() {
+        let mut log = EffectLog::new(1000);
+        assert_eq!(log.surplus_bytes(), 0);
+        for _ in 0..100 {
+            log.append_raw(EntryKind::Filler, 0, None, &[7; 9_000]);
+            log.end_turn();
+            log.append_raw(EntryKind::Filler, 0, None, &[7; 5_000]);
+            log.append_raw(EntryKind::Filler, 0, None, &[8; 5_000]);
+            let mut out = Vec::new();
+            assert!(log.copy(log.end() - 10_000..log.end(), &mut out), "the whole turn is there");
+            log.end_turn();
+            assert_eq!((log.len(), log.surplus_bytes()), (1000, 0));
+        }
+        log.append_raw(EntryKind::Filler, 0, None, &vec![7; 1_000_000]);
+        assert!(log.surplus_bytes() > 900_000);
+        log.end_turn();
+        log.trim();
+        assert_eq!(log.surplus_bytes(), 0);
+    }
+
+    #[test]
+    fn a_copy_over_the_rings_seam_is_whole() {
+        let mut log = EffectLog::new(10);
+        let mut all = Vec::new();
+        for round in 0..50_u8 {
+            let bytes = [round; 7];
+            all.extend_from_slice(&bytes);
+            log.append_raw(EntryKind::Filler, 0, None, &bytes);
+            log.end_turn();
+            let mut out = Vec::new();
+            assert!(log.copy(log.start()..log.end(), &mut out));
+            assert!(all.ends_with(&out));
+            assert_eq!(out.len(), all.len().min(10));
+        }
+    }
+
+    #[test]
+    fn what_nobody_reads_only_moves_the_end() {
+        let mut log = EffectLog::new(1024);
+        let mut unit = Unit::default();
+        unit.push(0, None, &["DEL", "a"]);
+        log.append_unit(&mut unit);
+        let before = log.end();
+        log.pass(100);
+        assert_eq!((log.start(), log.end()), (before + 100, before + 100));
+        assert!(log.turn().is_empty());
+        assert!(!log.copy(before..log.end(), &mut Vec::new()));
+        unit.push(0, None, &["DEL", "b"]);
+        log.append_unit(&mut unit);
+        // Who begins to read here knows no database yet.
+        assert!(text(&log).contains("SELECT"));
+    }
+
+    #[test]
+    fn replies_are_held_only_while_the_policy_says_so() {
+        let mut log = EffectLog::new(8);
+        assert_eq!(log.released(), u64::MAX);
+        log.hold_replies(true);
+        log.release(5);
+        log.release(3);
+        assert_eq!(log.released(), 5);
+    }
+
+    #[test]
+    fn a_unit_gives_back_the_room_of_a_large_write_and_keeps_its_effects() {
+        let mut unit = Unit::default();
+        unit.reserve(10 << 20);
+        unit.push(0, None, &["DEL", "k"]);
+        unit.trim();
+        assert!(unit.bytes.capacity() <= 64 * 1024);
+        assert_eq!(unit.bytes, b"*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n");
+    }
+}

@@ -1,0 +1,246 @@
+//! `holdfast-node check-aof | check-rdb [--fix] FILE`: looks at files of a node that does not run.
+//! `--before=OFFSET` takes an append-only file for damaged there, where a start says that a command
+//! fails.
+//!
+//! It reads as a start does, and says what a start would say. `--fix` keeps what stands before the
+//! damage and gives up the rest: first the file is copied beside itself, then it is changed, so
+//! that nothing is lost by trying. Not known here: what the commands and values mean.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use holdfast_store::aof::Manifest;
+use holdfast_store::limits::{HashSeed, Limits};
+use holdfast_store::rdb::{Item, Reader, Writer, WriterOptions};
+
+use crate::base::clock::unix_ms;
+use crate::base::durable;
+use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader};
+
+const USAGE: &str = "Usage: holdfast-node check-aof [--fix] MANIFEST|FILE\n       \
+                     holdfast-node check-aof --fix --before=OFFSET FILE\n       \
+                     holdfast-node check-rdb [--fix] FILE";
+
+/// Why a check cannot be carried out.
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error("{USAGE}")]
+    Usage,
+    #[error("failed to use {}: {error}", path.display())]
+    Io { path: PathBuf, error: io::Error },
+    #[error("{}: {error}", path.display())]
+    Manifest { path: PathBuf, error: holdfast_store::aof::ManifestError },
+    #[error(transparent)]
+    Unreadable(#[from] LoadError),
+}
+
+/// What the words with `--` ask for.
+#[derive(Debug, Clone, Copy, Default)]
+struct Wish {
+    fixes: bool,
+    before: Option<u64>,
+}
+
+impl Wish {
+    fn parse(options: &[&String]) -> Option<Self> {
+        let mut wish = Self::default();
+        for option in options {
+            match option.strip_prefix("--before=") {
+                Some(offset) => wish.before = Some(offset.parse().ok()?),
+                None if *option == "--fix" => wish.fixes = true,
+                None => return None,
+            }
+        }
+        (wish.fixes || wish.before.is_none()).then_some(wish)
+    }
+}
+
+/// Values are only looked at, so any seed will do.
+fn limits() -> Limits {
+    Limits::new(HashSeed([0; 16]))
+}
+
+fn at(path: &Path) -> impl Fn(io::Error) -> CheckError {
+    let path = path.to_owned();
+    move |error| CheckError::Io { path: path.clone(), error }
+}
+
+/// Runs a check when the first argument names one.
+pub fn run(args: &[String]) -> Option<ExitCode> {
+    let (kind, rest) = args.split_first()?;
+    let check = match kind.as_str() {
+        "check-aof" => check_aof,
+        "check-rdb" => check_rdb,
+        _ => return None,
+    };
+    let (options, files): (Vec<&String>, Vec<&String>) =
+        rest.iter().partition(|word| word.starts_with("--"));
+    let result = match (Wish::parse(&options), &files[..]) {
+        (Some(wish), [file]) => check(Path::new(file), wish),
+        _ => Err(CheckError::Usage),
+    };
+    let (text, code) = match result {
+        Ok((text, is_fine)) => (text, if is_fine { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
+        Err(error) => (error.to_string(), ExitCode::FAILURE),
+    };
+    // Nothing can be done when standard output is closed.
+    let _ = writeln!(io::stdout(), "{text}");
+    Some(code)
+}
+
+/// Copies a file beside itself, durably.
+fn back_up(path: &Path) -> Result<PathBuf, CheckError> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let backup = path.with_file_name(format!("{name}.backup-{}", unix_ms()));
+    let copy = || {
+        let mut target = OpenOptions::new().write(true).create_new(true).open(&backup)?;
+        io::copy(&mut File::open(path)?, &mut target)?;
+        target.sync_all()?;
+        durable::sync_directory_of(&backup)
+    };
+    copy().map_err(at(&backup))?;
+    Ok(backup)
+}
+
+fn cut(path: &Path, offset: u64) -> Result<(), CheckError> {
+    let file = OpenOptions::new().write(true).open(path).map_err(at(path))?;
+    file.set_len(offset).and_then(|()| file.sync_all()).map_err(at(path))
+}
+
+fn check_aof(path: &Path, wish: Wish) -> Result<(String, bool), CheckError> {
+    let mut files = vec![path.to_owned()];
+    let mut backup = None;
+    let is_manifest = path.extension().is_some_and(|extension| extension == "manifest");
+    if let Some(offset) = wish.before {
+        let length = path.metadata().map_err(at(path))?.len();
+        if is_manifest || offset >= length {
+            return Err(CheckError::Usage);
+        }
+        // As a crash would: what is left of the batch or the command goes below.
+        backup = Some(back_up(path)?);
+        cut(path, offset)?;
+    } else if is_manifest {
+        let text = std::fs::read_to_string(path).map_err(at(path))?;
+        let manifest = Manifest::parse(&text)
+            .map_err(|error| CheckError::Manifest { path: path.to_owned(), error })?;
+        let named = manifest.base.iter().chain(&manifest.increments);
+        files = named.map(|file| path.with_file_name(&file.name)).collect();
+    }
+    let options = LoadOptions { cut_torn_tail: false, limits: limits() };
+    let mut loader = Loader::of(files.into(), options);
+    let (mut commands, mut keys) = (0_u64, 0_u64);
+    let (file, offset, problem) = loop {
+        match loader.load_next() {
+            Ok(Some(Loaded::Command(_))) => commands += 1,
+            Ok(Some(Loaded::Entry { .. })) => keys += 1,
+            Ok(Some(_)) => {}
+            Ok(None) => {
+                let mut text = format!("It is whole: {keys} keys, {commands} commands.");
+                if let Some(backup) = backup {
+                    text.push_str(&format!(" The file as it was: {}", backup.display()));
+                }
+                return Ok((text, true));
+            }
+            Err(LoadError::Truncated { path, offset }) => {
+                break (path, offset, "it ends inside a batch or a command".to_owned());
+            }
+            Err(LoadError::Damaged { path, offset, problem }) => break (path, offset, problem),
+            Err(other) => return Err(other.into()),
+        }
+    };
+    let length = file.metadata().map_err(at(&file))?.len();
+    let mut text = format!(
+        "{} is whole up to offset {offset}, where {problem}. {} bytes follow.",
+        file.display(),
+        length - offset
+    );
+    if !wish.fixes {
+        text.push_str("\n--fix gives them up and keeps a copy. A replica may have what they held.");
+        return Ok((text, false));
+    }
+    let backup = backup.map_or_else(|| back_up(&file), Ok)?;
+    cut(&file, offset)?;
+    text.push_str(&format!("\nThey are cut off. The file as it was: {}", backup.display()));
+    Ok((text, true))
+}
+
+/// Reads a snapshot and writes what can be read into another one.
+fn salvage(path: &Path, writer: &mut Writer, sink: &mut dyn Write) -> io::Result<(u64, String)> {
+    const READ_BYTES: usize = 256 << 10;
+    let mut file = File::open(path)?;
+    let (mut reader, mut piece) = (Reader::new(limits()), vec![0; READ_BYTES]);
+    let (mut keys, mut selected) = (0, None);
+    loop {
+        let item = match reader.next_item() {
+            Ok(Some(item)) => item,
+            Ok(None) => {
+                let count = file.read(&mut piece)?;
+                reader.feed(piece.get(..count).unwrap_or_default());
+                match reader.finish() {
+                    Err(error) if count == 0 => return Ok((keys, error.to_string())),
+                    _ => continue,
+                }
+            }
+            Err(error) => return Ok((keys, error.to_string())),
+        };
+        match item {
+            Item::Entry { db, key, value, expires_at_ms, usage } => {
+                if selected.replace(db) != Some(db) {
+                    writer.select_db(db, 0, 0);
+                }
+                writer.used(usage);
+                let mut rest = writer.begin(&key, expires_at_ms, &value);
+                while writer.go_on(&mut rest) {
+                    sink.write_all(&writer.take())?;
+                }
+                keys += 1;
+            }
+            Item::Library(source) => writer.library(&source),
+            Item::End => return Ok((keys, String::new())),
+            Item::Aux { .. } | Item::Sizes { .. } | Item::Empty { .. } => {}
+        }
+    }
+}
+
+fn check_rdb(path: &Path, wish: Wish) -> Result<(String, bool), CheckError> {
+    if wish.before.is_some() {
+        return Err(CheckError::Usage);
+    }
+    let options = WriterOptions::default();
+    let (keys, problem) =
+        salvage(path, &mut Writer::new(options), &mut io::sink()).map_err(at(path))?;
+    if problem.is_empty() {
+        return Ok((format!("It is whole: {keys} keys."), true));
+    }
+    let mut text = format!("{}: {problem}. {keys} keys before it can be read.", path.display());
+    if !wish.fixes {
+        text.push_str("\n--fix writes a snapshot of these and keeps a copy of the file.");
+        return Ok((text, false));
+    }
+    let backup = back_up(path)?;
+    let temporary = durable::temporary_beside(path);
+    // Fields that expire exist in one dialect only; whether there are any is known at the end.
+    let options =
+        WriterOptions { timed_fields: has_timed_fields(path).map_err(at(path))?, ..options };
+    let write = || {
+        let mut sink = File::create(&temporary)?;
+        let mut writer = Writer::new(options);
+        salvage(path, &mut writer, &mut sink)?;
+        writer.finish();
+        sink.write_all(&writer.take())?;
+        sink.sync_all()?;
+        durable::publish(&temporary, path)
+    };
+    write().map_err(at(&temporary))?;
+    text.push_str(&format!("\nThe file has these now. As it was: {}", backup.display()));
+    Ok((text, true))
+}
+
+/// True for a snapshot in Valkey's own dialect.
+fn has_timed_fields(path: &Path) -> io::Result<bool> {
+    let mut magic = [0; 6];
+    File::open(path)?.read_exact(&mut magic)?;
+    Ok(&magic == b"VALKEY")
+}

@@ -1,0 +1,329 @@
+//! `holdfast-node cli [WORD ...]`: a prompt at the node of this pod, or one command.
+//!
+//! The image holds nothing but this program, so it is its own client: it reads the node's
+//! configuration for ports, password and certificates, follows redirections as a cluster's client
+//! does, and shows replies as `redis-cli` does. `kubectl holdfast cli` runs it.
+//! Not known here: what commands mean.
+
+use std::collections::HashMap;
+use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_wire::resp::request::{ProtocolError, encode, split_words};
+use holdfast_wire::resp::value::{Parser, Value};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use crate::base::reply_text;
+use crate::config::{Config, Name, TABLE, file};
+use crate::net::tls::{Tls, TlsError, is_wanted, server_name};
+
+const USAGE: &str = "Usage: holdfast-node cli [--json] [--config FILE] [COMMAND [WORD ...]]";
+
+/// Where the operator puts the configuration.
+const CONFIG_FILE: &str = "/etc/holdfast/holdfast.conf";
+
+/// Longest wait for a connection; a reply may take as long as the command does.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The longest reply. This program lives in the node's container, and what it takes of the memory
+/// there is missing to the node.
+const REPLY_BYTES_MAX: usize = 8 << 20;
+
+/// Redirections that are followed for one command.
+const REDIRECTIONS_MAX: usize = 16;
+
+/// Why there is no reply.
+#[derive(Debug, thiserror::Error)]
+enum CliError {
+    #[error("{USAGE}")]
+    Usage,
+    #[error("there is no {0}: name the node's configuration by --config")]
+    NoConfig(String),
+    #[error("{0}")]
+    Config(#[from] file::ConfigError),
+    #[error("{0}")]
+    Tls(#[from] TlsError),
+    #[error("failed to connect to {0}: {1}")]
+    Connect(String, io::Error),
+    #[error("the connection to {0} broke: {1}")]
+    Broken(String, io::Error),
+    #[error("{0} answered with something else than a reply: {1}")]
+    Protocol(String, ProtocolError),
+    #[error("{0} does not let us in: {1}")]
+    Refused(String, String),
+    #[error(
+        "the reply of {0} is larger than 8 MiB, which would be taken from the node's memory: ask for \
+         less at a time, as SCAN does, or use a client elsewhere"
+    )]
+    TooLarge(String),
+    #[error("failed to read the commands: {0}")]
+    Input(io::Error),
+    #[error("the command was sent from node to node {REDIRECTIONS_MAX} times")]
+    Astray,
+}
+
+/// Runs the client when the first argument asks for it.
+pub fn run(args: &[String]) -> Option<ExitCode> {
+    let (kind, rest) = args.split_first()?;
+    if kind != "cli" {
+        return None;
+    }
+    Some(match talk(rest) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            // Nothing can be done when standard error is closed, either.
+            let _ = writeln!(io::stderr(), "{error}");
+            ExitCode::FAILURE
+        }
+    })
+}
+
+/// True when no command was answered with an error.
+fn talk(args: &[String]) -> Result<bool, CliError> {
+    let as_json = args.first().is_some_and(|option| option == "--json");
+    let (path, words) = match args.get(usize::from(as_json)..).unwrap_or_default() {
+        [option, path, words @ ..] if option == "--config" => (path.as_str(), words),
+        [option, ..] if option.starts_with("--") => return Err(CliError::Usage),
+        words => (CONFIG_FILE, words),
+    };
+    if !Path::new(path).exists() {
+        return Err(CliError::NoConfig(path.to_owned()));
+    }
+    let config = file::from_args(&[path.to_owned()])?;
+    let mut nodes = Nodes::new(config)?;
+    if words.is_empty() {
+        return prompt(&mut nodes, as_json);
+    }
+    let words: Vec<Vec<u8>> = words.iter().map(|word| word.clone().into_bytes()).collect();
+    say(&mut nodes, &words, as_json)
+}
+
+/// Reads commands until the end of the input. In a script the first error decides the exit code,
+/// at a terminal it was read.
+fn prompt(nodes: &mut Nodes, as_json: bool) -> Result<bool, CliError> {
+    let (is_typed, mut is_fine) = (io::stdin().is_terminal(), true);
+    let mut line = Vec::new();
+    loop {
+        if is_typed {
+            let _ = write!(io::stdout(), "{}> ", nodes.at).and_then(|()| io::stdout().flush());
+        }
+        line.clear();
+        if io::stdin().lock().read_until(b'\n', &mut line).map_err(CliError::Input)? == 0 {
+            return Ok(is_fine || is_typed);
+        }
+        let words = match split_words(line.trim_ascii()) {
+            Some(words) if words.is_empty() => continue,
+            Some(words) => words,
+            None => {
+                let _ = writeln!(io::stdout(), "Invalid argument(s)");
+                is_fine = false;
+                continue;
+            }
+        };
+        if is(&words, &["quit", "exit"]) {
+            return Ok(is_fine || is_typed);
+        }
+        match say(nodes, &words, as_json) {
+            Ok(went_well) => is_fine &= went_well,
+            // The next command finds the node again, or another one in its place.
+            Err(error) if is_typed => {
+                let _ = writeln!(io::stdout(), "{error}");
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn is(words: &[Vec<u8>], names: &[&str]) -> bool {
+    let first = words.first().map(Vec::as_slice).unwrap_or_default();
+    names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// Sends one command and prints what comes back.
+fn say(nodes: &mut Nodes, words: &[Vec<u8>], as_json: bool) -> Result<bool, CliError> {
+    let reply = nodes.ask(words)?;
+    let printed = print(&reply, as_json);
+    // After these the node speaks without being asked, until somebody ends this program.
+    if is(words, &["monitor", "subscribe", "psubscribe", "ssubscribe"])
+        && !matches!(reply, Value::Error(_))
+    {
+        let mut is_read = printed.is_ok();
+        while is_read {
+            is_read = print(&nodes.listen()?, as_json).is_ok();
+        }
+    }
+    Ok(!matches!(reply, Value::Error(_)))
+}
+
+/// Fails when the other end of a pipe was closed: whoever did that has read enough.
+fn print(reply: &Value, as_json: bool) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    let text = match (as_json, out.is_terminal()) {
+        (true, _) => format!("{}\n", reply_text::json(reply)).into_bytes(),
+        (false, true) => reply_text::for_people(reply),
+        (false, false) => reply_text::raw(reply),
+    };
+    out.write_all(&text).and_then(|()| out.flush())
+}
+
+trait Transport: Read + Write {}
+impl<T: Read + Write> Transport for T {}
+
+struct Connection {
+    transport: Box<dyn Transport>,
+    parser: Parser,
+    unread: Vec<u8>,
+}
+
+impl Connection {
+    fn reply(&mut self, at: &str) -> Result<Value, CliError> {
+        let broken = |error| CliError::Broken(at.to_owned(), error);
+        let mut piece = vec![0; 256 * 1024];
+        loop {
+            let next = self.parser.next(&self.unread);
+            if let Some((value, used)) =
+                next.map_err(|error| CliError::Protocol(at.to_owned(), error))?
+            {
+                self.unread.drain(..used);
+                return Ok(value);
+            }
+            if self.unread.len() > REPLY_BYTES_MAX {
+                return Err(CliError::TooLarge(at.to_owned()));
+            }
+            match self.transport.read(&mut piece).map_err(broken)? {
+                0 => return Err(broken(io::ErrorKind::UnexpectedEof.into())),
+                read => self.unread.extend_from_slice(piece.get(..read).unwrap_or_default()),
+            }
+        }
+    }
+
+    fn ask(&mut self, at: &str, words: &[Vec<u8>]) -> Result<Value, CliError> {
+        let sent = self.transport.write_all(&encode(words)).and_then(|()| self.transport.flush());
+        sent.map_err(|error| CliError::Broken(at.to_owned(), error))?;
+        self.reply(at)
+    }
+}
+
+/// Connections to the nodes that were asked, by `host:port`.
+struct Nodes {
+    /// The node that was asked last.
+    at: String,
+    own: String,
+    open: HashMap<String, Connection>,
+    password: String,
+    /// For the node of this pod, whose certificate need not name this machine.
+    tls_here: Option<Arc<ClientConfig>>,
+    tls_elsewhere: Option<Arc<ClientConfig>>,
+}
+
+impl Nodes {
+    fn new(mut config: Config) -> Result<Self, CliError> {
+        let client = |config: &Config| {
+            let tls = Tls::default();
+            tls.apply(config)?;
+            Ok::<_, TlsError>(tls.contexts().map(|contexts| Arc::clone(&contexts.client)))
+        };
+        let (plain, secured) = (config.int(Name::Port), config.int(Name::TlsPort));
+        let is_secured = is_wanted(&config) && plain == 0;
+        let (mut tls_here, mut tls_elsewhere) = (None, None);
+        if is_secured {
+            tls_elsewhere = client(&config)?;
+            let names = TABLE.iter().find(|directive| directive.name == "tls-peer-name-check");
+            if let Some(directive) = names {
+                config
+                    .replace(directive, "no")
+                    .map_err(|why| CliError::Refused("tls-peer-name-check".to_owned(), why))?;
+            }
+            tls_here = client(&config)?;
+        }
+        let own = format!("127.0.0.1:{}", if is_secured { secured } else { plain });
+        let password = config.text(Name::Requirepass).to_owned();
+        let open = HashMap::new();
+        Ok(Self { at: own.clone(), own, open, password, tls_here, tls_elsewhere })
+    }
+
+    /// Sends a command to where its key is.
+    fn ask(&mut self, words: &[Vec<u8>]) -> Result<Value, CliError> {
+        for _ in 0..REDIRECTIONS_MAX {
+            let reply = self.ask_one(words)?;
+            let Value::Error(text) = &reply else { return Ok(reply) };
+            let text = String::from_utf8_lossy(text).into_owned();
+            let [kind @ ("MOVED" | "ASK"), _, place] = text.split(' ').collect::<Vec<_>>()[..]
+            else {
+                return Ok(reply);
+            };
+            // An empty host is the one that was asked.
+            let place = match (place.strip_prefix(':'), self.at.rsplit_once(':')) {
+                (Some(port), Some((host, _))) => format!("{host}:{port}"),
+                _ => place.to_owned(),
+            };
+            if io::stdout().is_terminal() {
+                println!("-> Redirected to {place}");
+            }
+            self.at = place;
+            if kind == "ASK" {
+                self.ask_one(&[b"ASKING".to_vec()])?;
+            }
+        }
+        Err(CliError::Astray)
+    }
+
+    fn ask_one(&mut self, words: &[Vec<u8>]) -> Result<Value, CliError> {
+        let at = self.at.clone();
+        if !self.open.contains_key(&at) {
+            let connection = self.connect(&at);
+            // What is gone is not asked again.
+            let connection = connection.inspect_err(|_| self.at.clone_from(&self.own))?;
+            self.open.insert(at.clone(), connection);
+        }
+        let Some(connection) = self.open.get_mut(&at) else { return Err(CliError::Astray) };
+        let reply = connection.ask(&at, words);
+        if reply.is_err() {
+            self.open.remove(&at);
+            self.at.clone_from(&self.own);
+        }
+        reply
+    }
+
+    /// What the node says without being asked.
+    fn listen(&mut self) -> Result<Value, CliError> {
+        let connection = self.open.get_mut(&self.at).ok_or(CliError::Astray)?;
+        connection.reply(&self.at)
+    }
+
+    fn connect(&self, at: &str) -> Result<Connection, CliError> {
+        let failed = |error| CliError::Connect(at.to_owned(), error);
+        // An IPv6 address comes without brackets, so the last colon is the port's.
+        let (host, port) = at.rsplit_once(':').unwrap_or((at, ""));
+        let port: u16 = port.parse().map_err(|error| failed(io::Error::other(error)))?;
+        let mut addresses = (host, port).to_socket_addrs().map_err(failed)?;
+        let address: SocketAddr =
+            addresses.next().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
+        let socket = TcpStream::connect_timeout(&address, PATIENCE).map_err(failed)?;
+        socket.set_nodelay(true).map_err(failed)?;
+        let tls = if at == self.own { &self.tls_here } else { &self.tls_elsewhere };
+        let transport: Box<dyn Transport> = match tls {
+            None => Box::new(socket),
+            Some(config) => {
+                let name = server_name(host, address.ip());
+                let session = ClientConnection::new(Arc::clone(config), name);
+                let session = session.map_err(|error| failed(io::Error::other(error)))?;
+                Box::new(StreamOwned::new(session, socket))
+            }
+        };
+        let mut connection = Connection { transport, parser: Parser::default(), unread: vec![] };
+        if !self.password.is_empty() {
+            let words = [b"AUTH".to_vec(), self.password.clone().into_bytes()];
+            if let Value::Error(text) = connection.ask(at, &words)? {
+                let why = String::from_utf8_lossy(&text).into_owned();
+                return Err(CliError::Refused(at.to_owned(), why));
+            }
+        }
+        Ok(connection)
+    }
+}

@@ -1,0 +1,313 @@
+//! From arguments to a running node.
+//!
+//! Order matters: configuration, log, sockets (a taken port ends the start before anything is
+//! written), data directory, disk thread, bus thread (so that a node that loads for minutes is not
+//! a dead node), data, clients. Not known here: what the parts do.
+
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use holdfast_store::limits::HashSeed;
+use holdfast_store::store::{Store, StoreConfig};
+use holdfast_wire::id::BootId;
+use holdfast_wire::state::BootState;
+use mio::net::TcpListener;
+use sd_notify::NotifyState;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use super::{check, client};
+use crate::base::allocator;
+use crate::base::clock::unix_ms;
+use crate::config::{Config, Name, cpu_affinity, file, logging, open_files};
+use crate::disk;
+use crate::disk::load::LoadError;
+use crate::engine::acl::{self, mounted};
+use crate::engine::clients::unix_socket::{listen_unix, serve_unix};
+use crate::engine::core::{Core, Parts};
+use crate::engine::persistence::boot::BootError;
+use crate::engine::{oom_score, persistence, time_budget};
+use crate::messages::shared::Shared;
+use crate::messages::{Outbox, ToCore, mailbox};
+use crate::net::tls;
+use crate::server::{EventLoop, MAILBOX, listen, listen_external, listen_secured};
+use crate::{REDIS_VERSION, VERSION, admin, cluster_bus};
+
+/// A node that cannot start.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("failed to {what}: {source}")]
+    System { what: &'static str, source: std::io::Error },
+    #[error("Can't chdir to '{0}': it is not a directory")]
+    NoDirectory(String),
+    #[error("{0}")]
+    Listen(#[from] crate::server::ListenError),
+    #[error("{0}")]
+    Bus(#[from] cluster_bus::StartError),
+    #[error("{0}")]
+    Load(#[from] persistence::boot::BootError),
+    #[error("{0}")]
+    Tls(#[from] tls::TlsError),
+    #[error("{0}")]
+    Users(#[from] acl::FileError),
+    #[error("{0}")]
+    Taken(#[from] disk::lock::TakenError),
+    #[error("{0}")]
+    Other(String),
+}
+
+fn system(what: &'static str) -> impl Fn(std::io::Error) -> StartError {
+    move |source| StartError::System { what, source }
+}
+
+/// Runs a node to its end. `args` are those behind the program's name.
+pub fn main_with_args(args: Vec<String>) -> ExitCode {
+    match args.first().map(String::as_str) {
+        Some("--version" | "-v") => {
+            println!("holdfast-node v={VERSION} redis={REDIS_VERSION}");
+            return ExitCode::SUCCESS;
+        }
+        Some("--help" | "-h") => {
+            println!("Usage: holdfast-node [CONFIG_FILE|-] [--directive value ...]");
+            println!("       holdfast-node check-aof [--fix] MANIFEST|FILE");
+            println!("       holdfast-node check-rdb [--fix] FILE");
+            println!("       holdfast-node cli [--config FILE] [COMMAND [WORD ...]]");
+            return ExitCode::SUCCESS;
+        }
+        _ => {}
+    }
+    if let Some(code) = check::run(&args).or_else(|| client::run(&args)) {
+        return code;
+    }
+    let config = match file::from_args(&args) {
+        Ok(config) => config,
+        Err(error) => {
+            // Nothing can be done when standard error is closed, either.
+            let _ = writeln!(std::io::stderr(), "{error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let log = match logging::start(&config) {
+        Ok(log) => log,
+        Err(error) => {
+            let file = config.text(Name::Logfile);
+            let _ = writeln!(std::io::stderr(), "Can't open the log file {file}: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    match run(config, log, args) {
+        Ok(code) => ExitCode::from(code),
+        Err(error) => {
+            tracing::error!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// The kernel clears a huge page as a whole for the command that touches it first, which then takes
+/// a millisecond and more instead of microseconds. Small pages cost next to no speed.
+fn choose_pages(config: &Config) {
+    if config.yes(Name::DisableThp)
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
+    {
+        tracing::warn!("Failed to switch off transparent huge pages: {error}.");
+    }
+}
+
+/// Opens the client port, that for TLS, and that for clients from outside.
+fn listen_everywhere(config: &Config) -> Result<[Vec<TcpListener>; 3], StartError> {
+    let warn = |id, what: &str| {
+        tracing::warn!("Failed listening on port {} ({what}), aborting.", config.int(id));
+    };
+    Ok([
+        listen(config).inspect_err(|_| warn(Name::Port, "TCP"))?,
+        listen_secured(config).inspect_err(|_| warn(Name::TlsPort, "TLS"))?,
+        listen_external(config).inspect_err(|_| warn(Name::ExternalPort, "external-port"))?,
+    ])
+}
+
+fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, StartError> {
+    tracing::info!(
+        "Holdfast {VERSION} starting, Redis version={REDIS_VERSION}, PID: {}",
+        std::process::id()
+    );
+    let [listeners, secured, external] = listen_everywhere(&config)?;
+    let mut config = prepare_directory(config)?;
+    let _held_to_the_end = disk::lock::take(&config)?;
+    open_files::fit(&mut config).map_err(StartError::Other)?;
+    choose_pages(&config);
+    time_budget::count_processors();
+    allocator::start(config.clone()).map_err(system("start a thread"))?;
+    cpu_affinity::warn_of_threads(&config);
+    let unix = listen_unix(&config).map_err(system("listen at `unixsocket`"))?;
+    write_pid_file(&config);
+    let poll = mio::Poll::new().map_err(system("make a poll"))?;
+    let waker = mio::Waker::new(poll.registry(), MAILBOX).map_err(system("make a waker"))?;
+    let registry = poll.registry().try_clone().map_err(system("share a poll"))?;
+    let (to_core, core_mailbox) = mailbox(Some(Arc::new(waker)));
+    let seed = random::<16>()?;
+    let store = Store::new(StoreConfig {
+        databases: if config.cluster_enabled() { 1 } else { config.size(Name::Databases) },
+        cluster: config.cluster_enabled(),
+        seed: HashSeed(seed),
+    });
+    let config = Arc::new(config);
+    let (boot_id, run_id) = (BootId(random::<16>()?), hex(&random::<20>()?));
+    let shared = Arc::new(Shared::new(Arc::clone(&config), boot_id, run_id, unix_ms(), log));
+    let (to_disk, disk_mailbox) = mailbox(None);
+    tls::start(&shared).inspect_err(|_| {
+        tracing::warn!("Failed to configure TLS. Check logs for more info.");
+    })?;
+    let bus_parts = cluster_bus::open(&config)?;
+    let to_bus = bus_parts.outbox();
+    let to_keeper = disk::start_all(&shared, (to_disk.clone(), disk_mailbox), &to_core, &to_bus)
+        .map_err(system("start the disk threads"))?;
+    watch_signals(to_core.clone(), Arc::clone(&shared))?;
+    let mut core = Core::new(Parts {
+        shared: Arc::clone(&shared),
+        store,
+        to_bus,
+        to_disk: to_disk.clone(),
+        to_core: to_core.clone(),
+        registry,
+        now_ms: unix_ms() as i64,
+    });
+    acl::load_at_start(&mut core)?;
+    mounted::start(&shared, to_core.clone(), args).map_err(system("watch files"))?;
+    cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;
+    admin::start_for(&shared).map_err(system("start the admin port"))?;
+    let mut event_loop = EventLoop::new(poll, core_mailbox);
+    event_loop.serve(&mut core, listeners, false).map_err(system("watch the client port"))?;
+    serve_unix(&mut core, unix).map_err(system("watch the socket in the file system"))?;
+    event_loop.serve(&mut core, secured, true).map_err(system("watch the TLS port"))?;
+    let is_secured = core.config.int(Name::TlsPort) != 0;
+    event_loop.serve(&mut core, external, is_secured).map_err(system("watch the outer port"))?;
+    oom_score::follow_role(&mut core);
+    cpu_affinity::bind(&core.config, Name::ServerCpulist);
+    load(&mut core, &mut event_loop)?;
+    let code = core.exit_code.unwrap_or_else(|| serve(&mut core, &mut event_loop));
+    remove_pid_file(&core.config);
+    Ok(code)
+}
+
+/// Serves until the node ends; gives its exit code.
+fn serve(core: &mut Core, event_loop: &mut EventLoop) -> u8 {
+    tracing::info!("Ready to accept connections");
+    tell_supervisor(core.config.text(Name::Supervised));
+    event_loop.run(core)
+}
+
+/// `supervised`: systemd waits for this word before it starts what needs the node.
+fn tell_supervisor(supervised: &str) {
+    let is_there = std::env::var_os("NOTIFY_SOCKET").is_some();
+    match supervised {
+        "systemd" | "auto" if is_there => {
+            let states = [NotifyState::Ready, NotifyState::Status("Ready to accept connections")];
+            if let Err(error) = sd_notify::notify(&states) {
+                tracing::warn!("Failed to tell systemd that the node serves: {error}.");
+            }
+        }
+        "systemd" => {
+            tracing::warn!("systemd supervision requested, but NOTIFY_SOCKET not found");
+        }
+        "upstart" => tracing::warn!("Upstart is not told that the node serves: nobody has it."),
+        _ => {}
+    }
+}
+
+/// Reads the data, once it is known to be this cluster's, while clients are told that it is being
+/// read.
+fn load(core: &mut Core, event_loop: &mut EventLoop) -> Result<(), StartError> {
+    core.shared.stats.loading.set(1);
+    tracing::info!("Server initialized");
+    persistence::await_adoption(core, &mut |core| event_loop.turn(core, None));
+    if core.exit_code.is_some() {
+        return Ok(());
+    }
+    persistence::load(core, &mut |core| event_loop.turn(core, Some(0))).inspect_err(|error| {
+        if matches!(error, BootError::File(LoadError::Snapshot { .. })) {
+            // The words that operators of Redis look for.
+            tracing::error!("A snapshot's integrity check failed: {error}");
+            tracing::error!("Terminating server after rdb file reading failure.");
+        }
+    })?;
+    core.shared.stats.loading.set(0);
+    if core.shared.boot() == BootState::Loading {
+        core.shared.set_boot(BootState::Ready);
+    }
+    core.choose_expiry_rule();
+    Ok(())
+}
+
+/// `dir` becomes absolute: everything below it is found although somebody changes directory.
+fn prepare_directory(mut config: Config) -> Result<Config, StartError> {
+    let text = config.text(Name::Dir).to_owned();
+    let path = std::path::absolute(&text).map_err(system("find the data directory"))?;
+    if !path.is_dir() {
+        return Err(StartError::NoDirectory(text));
+    }
+    if let Some(directive) = crate::config::table::find("dir") {
+        let path = path.to_string_lossy();
+        config.set(directive, &[&path]).map_err(StartError::Other)?;
+    }
+    Ok(config)
+}
+
+fn write_pid_file(config: &Config) {
+    let path = config.text(Name::Pidfile);
+    if !path.is_empty()
+        && let Err(error) = std::fs::write(Path::new(path), format!("{}\n", std::process::id()))
+    {
+        tracing::warn!("failed to write the pid file {path}: {error}");
+    }
+}
+
+fn remove_pid_file(config: &Config) {
+    let path = config.text(Name::Pidfile);
+    if !path.is_empty()
+        && let Err(error) = std::fs::remove_file(path)
+    {
+        tracing::warn!("failed to remove the pid file {path}: {error}");
+    }
+}
+
+/// The first signal asks the core to end the node in an orderly way, the second ends it. A terminal
+/// that closes (SIGHUP) ends nothing, as with Redis.
+fn watch_signals(to_core: Outbox<ToCore>, shared: Arc<Shared>) -> Result<(), StartError> {
+    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(system("watch signals"))?;
+    let watch = move || {
+        for signal in signals.forever().filter(|signal| *signal != SIGHUP) {
+            let asked = &shared.stats.shutdown_asked;
+            if asked.get() > 0 {
+                tracing::warn!("You insist... exiting now.");
+                persistence::save::remove_temporary(&shared.config.load());
+                std::process::exit(1);
+            }
+            asked.set(1);
+            let name = if signal == SIGINT { "SIGINT" } else { "SIGTERM" };
+            tracing::warn!("Received {name} scheduling shutdown...");
+            to_core.send(ToCore::Signal { is_interrupt: signal == SIGINT });
+        }
+    };
+    let thread = std::thread::Builder::new().name("signals".into()).spawn(watch);
+    thread.map(drop).map_err(system("start the signal thread"))
+}
+
+fn random<const N: usize>() -> Result<[u8; N], StartError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|e| StartError::Other(format!("failed to get random bytes: {e}")))?;
+    Ok(bytes)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for byte in bytes {
+        // Writing into a string cannot fail.
+        let _ = write!(text, "{byte:02x}");
+    }
+    text
+}

@@ -1,0 +1,137 @@
+//! Carries out what the value wants, in the order of the fields of [`Ready`].
+//!
+//! Not known here: why it wants it.
+
+use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Ready, RoleChange};
+
+use super::FromBus;
+use super::event_loop::Bus;
+use crate::disk::nodes_conf::ToKeeper;
+use crate::messages::ToCore;
+
+impl Bus {
+    pub(super) fn carry(&mut self, mut ready: Ready) {
+        let to_bystanders = self.take_for_bystanders(&mut ready);
+        ready.log.iter().for_each(log);
+        if let Some(RoleChange::ReplicaOf { .. }) = ready.role {
+            // Whoever hears from us that another node serves takes our leave for void.
+            self.shared.leave.end(Millis(self.now_ms));
+        }
+        if let Some(persist) = ready.persist
+            && let Some(now) = self.record.wish(persist)
+        {
+            self.write_down(now);
+        }
+        self.carry_links(ready.connect, ready.close, ready.send);
+        for wish in ready.resolve {
+            self.resolver.ask(self.now_ms, wish.node, &wish.hostname);
+        }
+        self.wake_at = self.wake_at.min(ready.wake_at);
+        // Leave is needed from before there is something to write until the core knows of a
+        // successor.
+        let (needed, needless) = match ready.lease {
+            Some(Lease::Off) => (None, ready.lease),
+            lease => (lease, None),
+        };
+        self.show_lease(needed);
+        // Whoever takes slots over may write before they are its own, and who gives them up sends
+        // clients away before it may not: in between nobody hears READONLY.
+        let (begins, ends) = match ready.role {
+            Some(RoleChange::Primary { .. }) => (ready.role, None),
+            role => (None, role),
+        };
+        if let Some(role) = begins {
+            self.tell_core(FromBus::Role(role));
+        }
+        if let Some(map) = ready.routing {
+            // A job that this begins looks at it at once; the core hears of the job first.
+            self.shared.bus.store_routing(map.clone());
+            self.jobs.on_routing(&map);
+            self.tell_core(FromBus::Routing(map));
+        }
+        if let Some(role) = ends {
+            self.tell_core(FromBus::Role(role));
+        }
+        self.carry_links(Vec::new(), Vec::new(), to_bystanders);
+        if let Some(slots) = ready.drop_slots {
+            self.tell_core(FromBus::DropSlots(slots));
+        }
+        self.show_lease(needless);
+        if let Some(pause) = ready.pause {
+            self.tell_core(FromBus::Pause(pause));
+        }
+        if let Some(offset) = ready.watch_offset {
+            self.tell_core(FromBus::WatchOffset(offset));
+        }
+        for message in ready.published {
+            if self.published.put(&self.shared.bus.incoming, message)
+                && let Some(bag) = self.published.close()
+            {
+                self.tell_core(FromBus::Published(bag));
+            }
+        }
+        if ready.flush_all {
+            self.tell_core(FromBus::FlushAll);
+        }
+        if let Some(end) = ready.hand_over {
+            self.tell_core(FromBus::HandOver(end));
+        }
+        ready.answers.into_iter().for_each(|answer| self.answer_when_durable(answer));
+        self.view_is_old |= !ready.is_sign_only;
+    }
+
+    /// While slots change hands clients wait until the source and both cores know of it. Frames for
+    /// all others, each of which wakes a node, go behind that.
+    fn take_for_bystanders(&self, ready: &mut Ready) -> Vec<holdfast_cluster::Send> {
+        let is_routing_alone =
+            ready.routing.is_some() && ready.role.is_none() && ready.close.is_empty();
+        if !is_routing_alone || !self.jobs.any_running() {
+            return Vec::new();
+        }
+        let links = |source| self.node.links_with(source, false);
+        let to_sources: Vec<_> = self.jobs.sources().flat_map(links).collect();
+        ready.send.extract_if(.., |frame| !to_sources.contains(&frame.link)).collect()
+    }
+
+    fn show_lease(&self, lease: Option<Lease>) {
+        let news = lease.and_then(|lease| self.shared.leave.show(lease, Millis(self.now_ms)));
+        if let Some(is_needed) = news {
+            self.tell_core(FromBus::Leave { is_needed });
+        }
+    }
+
+    fn carry_links(
+        &mut self,
+        connect: Vec<holdfast_cluster::Connect>,
+        close: Vec<holdfast_cluster::LinkId>,
+        send: Vec<holdfast_cluster::Send>,
+    ) {
+        for wish in connect {
+            self.links.connect(wish, self.now_ms, &mut self.events);
+        }
+        let durable = self.record.durable();
+        for frame in send {
+            self.links.send(frame.link, frame.frame, frame.after, durable, &mut self.events);
+        }
+        for link in close {
+            self.links.close(link);
+        }
+    }
+
+    pub(super) fn write_down(&self, persist: Persist) {
+        self.to_keeper.send(ToKeeper::Keep(persist));
+    }
+
+    pub(super) fn tell_core(&self, message: FromBus) {
+        self.to_core.send(ToCore::Bus(message));
+    }
+}
+
+fn log(line: &LogLine) {
+    match line.level {
+        LogLevel::Debug => tracing::debug!("{}", line.text),
+        LogLevel::Verbose => tracing::debug!("{}", line.text),
+        LogLevel::Notice => tracing::info!("{}", line.text),
+        LogLevel::Warning => tracing::warn!("{}", line.text),
+    }
+}

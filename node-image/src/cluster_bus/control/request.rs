@@ -1,0 +1,260 @@
+//! What the operator may say on the control port, as values.
+//!
+//! Pure: words in, an [`Order`] or the text of an error out. Not known here: who says it, and what
+//! comes of it.
+
+use holdfast_cluster::command::parse::slot_ranges;
+use holdfast_cluster::command::{ParseError, parse as parse_cluster};
+use holdfast_cluster::{ClusterCommand, SlotChange, host_and_port};
+use holdfast_wire::id::{BootId, ClusterId, NodeId};
+use holdfast_wire::slot::SlotSet;
+
+use crate::engine::migration;
+
+/// A request that was understood.
+#[derive(Debug)]
+pub(crate) enum Said<'a> {
+    /// `AUTH user password`.
+    Auth {
+        /// The user; there is only `holdfast`.
+        user: &'a [u8],
+        /// The password.
+        password: &'a [u8],
+    },
+    /// `HOLDFAST FENCE token`.
+    Fence(u64),
+    /// Anything else.
+    Order(Order),
+}
+
+/// Something to carry out.
+#[derive(Debug)]
+pub(crate) enum Order {
+    /// `PING`.
+    Ping,
+    /// `HOLDFAST STATE`.
+    State,
+    /// `HOLDFAST FENCE` with a token that is not durable yet.
+    Fence(u64),
+    /// `HOLDFAST DEAD node boot-id config-epoch`.
+    Dead {
+        /// The node.
+        node: NodeId,
+        /// The life that is over; none when nobody saw one.
+        boot_id: Option<BootId>,
+        /// The configuration epoch that the operator saw.
+        config_epoch: u64,
+    },
+    /// `HOLDFAST EXTERNAL host:port own-port`: where clients from outside reach this node, and by
+    /// which port of its own they come in; `HOLDFAST EXTERNAL -` for nowhere.
+    External {
+        /// `host:port`; empty for nowhere.
+        address: String,
+        /// `external-port`; 0 for none.
+        port: u16,
+    },
+    /// A CLUSTER command, `HOLDFAST ADOPT cluster-id` or `HOLDFAST SETSLOTS`.
+    Cluster(ClusterCommand),
+    /// `CLUSTER MIGRATESLOTS` and its sisters.
+    Migration(migration::Order),
+    /// `HOLDFAST MOVEKEYS target start end [start end ...]`.
+    MoveKeys {
+        /// The node that imports the slots.
+        target: NodeId,
+        /// The slots.
+        slots: SlotSet,
+    },
+}
+
+impl Order {
+    /// True for what a leader that has been replaced must not do any more.
+    pub(crate) fn changes_something(&self) -> bool {
+        use ClusterCommand::{
+            CountFailureReports, Info, Links, MyId, MyShardId, Nodes, Replicas, Shards, Slots,
+        };
+        match self {
+            Self::Ping | Self::State | Self::Fence(_) | Self::Migration(migration::Order::List) => {
+                false
+            }
+            Self::Dead { .. }
+            | Self::External { .. }
+            | Self::Migration(_)
+            | Self::MoveKeys { .. } => true,
+            Self::Cluster(command) => !matches!(
+                command,
+                CountFailureReports(_)
+                    | Info
+                    | Links
+                    | MyId
+                    | MyShardId
+                    | Nodes
+                    | Replicas(_)
+                    | Shards
+                    | Slots
+            ),
+        }
+    }
+}
+
+/// Reads a request; the error is the text of the reply.
+pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<Said<'a>, String> {
+    let Some((name, rest)) = words.split_first() else { return Err("ERR empty request".into()) };
+    match name.to_ascii_lowercase().as_slice() {
+        b"auth" => match rest {
+            [user, password] => Ok(Said::Auth { user, password }),
+            _ => Err(arity("auth")),
+        },
+        b"ping" => Ok(Said::Order(Order::Ping)),
+        b"holdfast" => holdfast(rest),
+        b"cluster" => cluster(rest).map(Said::Order),
+        _ => Err(format!("ERR unknown command '{}' on the control port", shown(name))),
+    }
+}
+
+fn shown(word: &[u8]) -> String {
+    String::from_utf8_lossy(word).chars().take(128).collect()
+}
+
+fn arity(name: &str) -> String {
+    format!("ERR wrong number of arguments for '{name}' command")
+}
+
+fn number(word: &[u8]) -> Result<u64, String> {
+    let number = std::str::from_utf8(word).ok().and_then(|text| text.parse().ok());
+    number.ok_or_else(|| "ERR value is not an integer or out of range".to_owned())
+}
+
+fn holdfast<'a>(words: &[&'a [u8]]) -> Result<Said<'a>, String> {
+    let Some((name, rest)) = words.split_first() else { return Err(arity("holdfast")) };
+    match (name.to_ascii_lowercase().as_slice(), rest) {
+        (b"state", []) => Ok(Said::Order(Order::State)),
+        (b"state", _) => Err(arity("holdfast|state")),
+        (b"fence", [token]) => Ok(Said::Fence(number(token)?)),
+        (b"fence", _) => Err(arity("holdfast|fence")),
+        (b"dead", [node, boot_id, config_epoch]) => dead(node, boot_id, config_epoch),
+        (b"dead", _) => Err(arity("holdfast|dead")),
+        (b"adopt", [cluster]) => {
+            let former = ClusterId::from_ascii(cluster).map_err(|error| format!("ERR {error}"))?;
+            Ok(Said::Order(Order::Cluster(ClusterCommand::Adopt(former))))
+        }
+        (b"adopt", _) => Err(arity("holdfast|adopt")),
+        (b"external", [b"-"]) => {
+            Ok(Said::Order(Order::External { address: String::new(), port: 0 }))
+        }
+        (b"external", [address, port]) => external(address, port).map(Said::Order),
+        (b"external", _) => Err(arity("holdfast|external")),
+        (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(Said::Order),
+        (b"setslots", _) => Err(arity("holdfast|setslots")),
+        (b"movekeys", [target, ranges @ ..]) => {
+            Ok(Said::Order(Order::MoveKeys { target: node_id(target)?, slots: slots(ranges)? }))
+        }
+        (b"movekeys", _) => Err(arity("holdfast|movekeys")),
+        _ => Err(format!("ERR unknown subcommand '{}' of HOLDFAST", shown(name))),
+    }
+}
+
+fn node_id(word: &[u8]) -> Result<NodeId, String> {
+    NodeId::from_ascii(word).map_err(|error| format!("ERR {error}"))
+}
+
+fn slots(ranges: &[&[u8]]) -> Result<SlotSet, String> {
+    if ranges.is_empty() {
+        return Err("ERR at least one slot range is required".to_owned());
+    }
+    slot_ranges(ranges).map_err(|error| error.to_string())
+}
+
+/// `HOLDFAST SETSLOTS (IMPORTING id | MIGRATING id | NODE id | STABLE) start end [start end ...]`:
+/// `CLUSTER SETSLOT` for many slots, with one write of nodes.conf.
+fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<Order, String> {
+    let (change, ranges) = match (action.to_ascii_lowercase().as_slice(), rest) {
+        (b"stable", ranges) => (SlotChange::Stable, ranges),
+        (b"importing", [id, ranges @ ..]) => (SlotChange::Importing(node_id(id)?), ranges),
+        (b"migrating", [id, ranges @ ..]) => (SlotChange::Migrating(node_id(id)?), ranges),
+        (b"node", [id, ranges @ ..]) => (SlotChange::Node(node_id(id)?), ranges),
+        _ => return Err("ERR expected IMPORTING id, MIGRATING id, NODE id or STABLE".to_owned()),
+    };
+    Ok(Order::Cluster(ClusterCommand::SetSlots { slots: slots(ranges)?, change }))
+}
+
+/// The boot id is `-` or empty when the operator never saw one.
+fn dead<'a>(node: &[u8], boot_id: &[u8], config_epoch: &[u8]) -> Result<Said<'a>, String> {
+    let node = node_id(node)?;
+    let boot_id = match boot_id {
+        b"" | b"-" => None,
+        digits => Some(BootId::from_ascii(digits).map_err(|error| format!("ERR {error}"))?),
+    };
+    let config_epoch = number(config_epoch)?;
+    Ok(Said::Order(Order::Dead { node, boot_id, config_epoch }))
+}
+
+fn external(address: &[u8], port: &[u8]) -> Result<Order, String> {
+    let address = String::from_utf8_lossy(address).into_owned();
+    let port = u16::try_from(number(port)?).ok().filter(|port| *port > 0);
+    match port.filter(|_| host_and_port(&address).is_some()) {
+        Some(port) => Ok(Order::External { address, port }),
+        None => Err("ERR say host:port and the node's own port, or - for none".to_owned()),
+    }
+}
+
+fn cluster(words: &[&[u8]]) -> Result<Order, String> {
+    if let Some(order) = migration::Order::parse(words) {
+        return order.map(Order::Migration);
+    }
+    match parse_cluster(words) {
+        Ok(command) => Ok(Order::Cluster(command)),
+        Err(ParseError::Unknown(name)) => {
+            Err(format!("ERR unknown subcommand '{name}' of CLUSTER on the control port"))
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Result<bool, String> {
+        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        match parse(&words)? {
+            Said::Order(order) => Ok(order.changes_something()),
+            said => Err(format!("{said:?}")),
+        }
+    }
+
+    #[test]
+    fn looking_is_never_fenced_and_changing_always_is() {
+        for line in ["HOLDFAST STATE", "cluster nodes", "CLUSTER SLOTS", "ping"] {
+            assert_eq!(read(line), Ok(false), "{line}");
+        }
+        let id = "ab".repeat(20);
+        for line in [
+            "CLUSTER BUMPEPOCH".to_owned(),
+            "cluster addslotsrange 0 5".to_owned(),
+            format!("CLUSTER FORGET {id}"),
+            format!("HOLDFAST DEAD {id} - 7"),
+            format!("holdfast adopt {id}"),
+            format!("HOLDFAST DEAD {id} {} 7", "cd".repeat(16)),
+            format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5 NODE {id}"),
+            "CLUSTER CANCELSLOTMIGRATIONS".to_owned(),
+            "HOLDFAST SETSLOTS STABLE 0 5".to_owned(),
+            format!("HOLDFAST SETSLOTS IMPORTING {id} 0 5 9 9"),
+            format!("HOLDFAST MOVEKEYS {id} 0 5"),
+            "HOLDFAST EXTERNAL cache-0-0.example.com:30001 6381".to_owned(),
+        ] {
+            assert_eq!(read(&line), Ok(true), "{line}");
+        }
+        assert_eq!(read("CLUSTER GETSLOTMIGRATIONS"), Ok(false));
+    }
+
+    #[test]
+    fn what_is_not_understood_is_named() {
+        assert!(read("GET key").unwrap_err().contains("'GET'"));
+        assert!(read("HOLDFAST DEAD x - 7").unwrap_err().starts_with("ERR failed to read an id"));
+        assert!(read("HOLDFAST FENCE").unwrap_err().contains("holdfast|fence"));
+        assert!(read("HOLDFAST EXTERNAL nowhere 6381").unwrap_err().contains("host:port"));
+        assert!(read("HOLDFAST SETSLOTS NODE").unwrap_err().contains("NODE id"));
+        assert!(read("HOLDFAST SETSLOTS STABLE").unwrap_err().contains("slot range"));
+        assert!(read("CLUSTER FROB").unwrap_err().contains("'frob'"));
+    }
+}

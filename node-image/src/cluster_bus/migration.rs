@@ -1,0 +1,11 @@
+//! Slot migration jobs. The bus thread keeps the list, and each job runs on its own thread.
+
+pub(crate) mod drain;
+pub(crate) mod functions;
+mod job;
+pub(crate) mod jobs;
+mod key_commands;
+mod replica_acks;
+pub(crate) mod stream;
+mod successor;
+mod transfer;

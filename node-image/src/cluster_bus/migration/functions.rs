@@ -1,0 +1,175 @@
+//! Copies the source's function libraries to the target before the target serves the slots.
+//!
+//! Libraries belong to a shard, not to a slot, and the target may have its own. It gets those that
+//! it lacks and keeps all that it has, also when the source has another version. Only a library
+//! that this job has loaded there follows later changes at the source.
+//!
+//! The copy is made when the keys have been sent, and again with the slots closed if a library has
+//! changed since. It uses plain FUNCTION commands on a separate connection, so it works with a
+//! target of any version, reaches its replicas and files like any write, and is no part of the
+//! resumable stream. Not known here: when the slots are closed (`transfer.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_wire::resp::Value;
+use holdfast_wire::resp::request::encode_into;
+
+use super::job::{JobError, Road, connect};
+use super::jobs::Job;
+use super::stream::PATIENCE;
+use crate::engine::scripting::functions::Functions;
+use crate::net::peer::{Peer, PeerError, is_disabled};
+
+/// The code of libraries, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Libraries(BTreeMap<String, Arc<[u8]>>);
+
+impl Libraries {
+    /// Catches up with a node's libraries; true when they had changed. Compares no code.
+    pub(crate) fn refresh(&mut self, functions: &Functions) -> bool {
+        let now = functions.libraries();
+        let mut pairs = self.0.values().zip(now.values());
+        if self.0.len() == now.len() && pairs.all(|(old, new)| Arc::ptr_eq(old, &new.source)) {
+            return false;
+        }
+        self.0 = now.iter().map(|(name, new)| (name.clone(), Arc::clone(&new.source))).collect();
+        true
+    }
+
+    /// Reads the RESP2 reply of `FUNCTION LIST WITHCODE`.
+    fn parse(reply: &Value) -> Option<Self> {
+        let library = |entry: &Value| {
+            let (fields, _) = entry.as_array()?.as_chunks::<2>();
+            let field = |wanted: &[u8]| {
+                fields.iter().find(|[name, _]| name.as_bytes() == Some(wanted))?[1].as_bytes()
+            };
+            let name = String::from_utf8_lossy(field(b"library_name")?).into_owned();
+            Some((name, Arc::from(field(b"library_code")?)))
+        };
+        reply.as_array()?.iter().map(library).collect::<Option<_>>().map(Self)
+    }
+}
+
+/// The state of one job's copy. It outlives the job's attempts.
+#[derive(Debug, Default)]
+pub(super) struct LibraryCopy {
+    /// What the source has.
+    source: Libraries,
+    /// What this job has loaded at the target.
+    loaded: Libraries,
+    /// The target has not been compared with `source` yet.
+    is_due: bool,
+}
+
+impl LibraryCopy {
+    /// The source has these libraries now.
+    pub(super) fn set_source(&mut self, source: Libraries) {
+        self.is_due = !source.0.is_empty() || !self.loaded.0.is_empty();
+        self.source = source;
+    }
+
+    /// Brings the target up to date, unless it is. After [`JobError::Peer`] it can be tried again.
+    pub(super) fn update_target(&mut self, job: &Job, road: &Road) -> Result<(), JobError> {
+        if !self.is_due {
+            return Ok(());
+        }
+        match connect(road, job.target, PATIENCE).and_then(|mut peer| self.send(job, &mut peer)) {
+            Ok(()) => {}
+            // No retry would change that, and the keys must be able to move.
+            Err(PeerError::Refused(reason)) if is_disabled(&reason) => tracing::warn!(
+                "Slot migration {}: node {} does not let this node copy its function libraries \
+                 ({reason}). Load them there with FUNCTION LOAD.",
+                job.name,
+                job.target
+            ),
+            Err(PeerError::Refused(reason)) => {
+                return Err(JobError::Refused { what: "copy the function libraries", reason });
+            }
+            Err(error) => return Err(error.into()),
+        }
+        self.is_due = false;
+        Ok(())
+    }
+
+    fn send(&mut self, job: &Job, peer: &mut Peer) -> Result<(), PeerError> {
+        let target = Libraries::parse(&peer.call(&["FUNCTION", "LIST", "WITHCODE"])?);
+        let mut target = target.ok_or_else(|| unexpected("FUNCTION LIST"))?.0;
+        // What a client has replaced or deleted there since is not this job's any more.
+        self.loaded.0.retain(|name, code| target.get(name) == Some(code));
+        let mut requests: Vec<[&[u8]; 3]> = Vec::new();
+        let before = self.loaded.0.clone();
+        for (name, code) in &before {
+            if self.source.0.get(name) != Some(code) {
+                requests.push([b"FUNCTION", b"DELETE", name.as_bytes()]);
+                target.remove(name);
+            }
+        }
+        let deletions = requests.len();
+        let mut missing = Vec::new();
+        for (name, code) in &self.source.0 {
+            match target.get(name) {
+                Some(theirs) if theirs == code => {}
+                Some(_) => report_conflict(job, name, "it has another version"),
+                None => {
+                    requests.push([b"FUNCTION", b"LOAD", code]);
+                    missing.push((name, code));
+                    // Before it is sent, since the reply may be lost.
+                    self.loaded.0.entry(name.clone()).or_insert_with(|| Arc::clone(code));
+                }
+            }
+        }
+        let replies = transact(peer, &requests)?.split_off(deletions);
+        self.loaded.0.retain(|name, code| self.source.0.get(name) == Some(code));
+        let mut result = Ok(());
+        for ((name, code), reply) in missing.into_iter().zip(replies) {
+            let Value::Error(text) = reply else {
+                self.loaded.0.insert(name.clone(), Arc::clone(code));
+                continue;
+            };
+            self.loaded.0.remove(name);
+            let text = String::from_utf8_lossy(&text);
+            if text.ends_with("already exists") {
+                report_conflict(job, name, &text);
+            } else {
+                result = Err(PeerError::Refused(format!("library '{name}': {text}")));
+            }
+        }
+        result
+    }
+}
+
+/// Runs requests in one transaction, so that no client finds a library missing while it is
+/// replaced. Gives one reply for each.
+fn transact(peer: &mut Peer, requests: &[[&[u8]; 3]]) -> Result<Vec<Value>, PeerError> {
+    if requests.is_empty() {
+        return Ok(Vec::new());
+    }
+    peer.call(&["MULTI"])?;
+    let mut bytes = Vec::new();
+    requests.iter().for_each(|words| encode_into(&mut bytes, words));
+    peer.send(&bytes)?;
+    for _ in requests {
+        if let Value::Error(text) = peer.answer()? {
+            return Err(PeerError::Refused(String::from_utf8_lossy(&text).into_owned()));
+        }
+    }
+    match peer.call(&["EXEC"])? {
+        Value::Array(replies) if replies.len() == requests.len() => Ok(replies),
+        _ => Err(unexpected("EXEC")),
+    }
+}
+
+fn unexpected(command: &str) -> PeerError {
+    PeerError::Refused(format!("unexpected reply to {command}"))
+}
+
+fn report_conflict(job: &Job, library: &str, reason: &str) {
+    tracing::warn!(
+        "Slot migration {}: function library '{library}' is not copied to node {} ({reason}). The \
+         slots will be served with that node's functions; use FUNCTION LOAD REPLACE there to \
+         change them.",
+        job.name,
+        job.target
+    );
+}

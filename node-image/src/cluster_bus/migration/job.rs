@@ -1,0 +1,327 @@
+//! One job of CLUSTER MIGRATESLOTS, from its order to its end, on a thread of its own.
+//!
+//! An attempt moves all slots of the job at once (`transfer.rs`). What can break off an attempt
+//! before the target is told to take the slots (a link that stays broken, a flush) costs nothing
+//! but time: the target drops what it has, and the next attempt begins anew, for a while. Once the
+//! target has been told, the job ends only when it knows whose the slots are ([`settle`]); a node
+//! that finds such a word in its nodes.conf when it starts does the same before it serves them.
+//!
+//! Not known here: how the core reads keys, how the value changes owners.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::handover::{Departure, News, Step};
+use holdfast_cluster::{ClusterCommand, CommandFacts, Reply, TransitChange};
+use holdfast_wire::id::NodeId;
+use holdfast_wire::slot::SlotSet;
+
+use super::functions::LibraryCopy;
+use super::jobs::{Job, JobState};
+use super::transfer::Transfer;
+use crate::base::clock::unix_ms;
+use crate::cluster_bus::{Asker, FromBus, ToBus};
+use crate::config::Name;
+use crate::engine::acl::mounted::peer_password;
+use crate::engine::migration::{KeyOrder, contexts};
+use crate::messages::shared::Shared;
+use crate::messages::{Outbox, ToCore};
+use crate::net::peer::{Credentials, Peer, PeerError};
+
+/// How long an answer of the target is waited for.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long this node's own threads may take to answer: a core may load or run a script.
+pub(super) const OWN_PATIENCE: Duration = Duration::from_mins(1);
+
+/// How long attempts that move nothing are repeated, and how many there are at most.
+const RETRY_FOR: Duration = Duration::from_secs(3);
+const ATTEMPTS_MAX: usize = 20;
+
+/// Between two looks at something that comes soon.
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// The ways to this node's threads.
+#[derive(Clone)]
+pub(super) struct Road {
+    pub(super) shared: Arc<Shared>,
+    pub(super) to_core: Outbox<ToCore>,
+    pub(super) to_bus: Outbox<ToBus>,
+}
+
+/// Why an attempt ended early.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JobError {
+    #[error("cancelled")]
+    Cancelled,
+    #[error("{0}")]
+    Peer(#[from] PeerError),
+    #[error("failed to {what}: {reason}")]
+    Refused { what: &'static str, reason: String },
+    #[error("failed to send the keys: {0}")]
+    Spoilt(&'static str),
+    #[error("failed to hand the slots over: the target has not taken them")]
+    NotTaken,
+    #[error("failed to delete {0} keys here that the target has now")]
+    NotClean(u64),
+    #[error("failed to move the slots: this node was failed over")]
+    Replaced,
+    #[error("failed to hear from this node's own threads")]
+    Deaf,
+}
+
+impl JobError {
+    /// Another attempt may do better.
+    fn may_pass(&self) -> bool {
+        match self {
+            Self::Peer(PeerError::Refused(_)) | Self::Refused { .. } => false,
+            Self::Cancelled | Self::Deaf | Self::NotClean(_) | Self::Replaced => false,
+            Self::Peer(_) | Self::Spoilt(_) | Self::NotTaken => true,
+        }
+    }
+}
+
+impl Road {
+    pub(super) fn order(&self, order: KeyOrder) {
+        self.to_core.send(ToCore::Bus(FromBus::Keys(order)));
+    }
+
+    pub(super) fn ask_core<T>(
+        &self,
+        order: impl FnOnce(Sender<T>) -> KeyOrder,
+    ) -> Result<T, JobError> {
+        let (sender, answers) = channel();
+        self.order(order(sender));
+        answers.recv_timeout(OWN_PATIENCE).map_err(|_| JobError::Deaf)
+    }
+
+    fn ask_cluster(&self, command: ClusterCommand) -> Receiver<Result<Reply, String>> {
+        let (sender, answers) = channel();
+        let (asker, facts) = (Asker::Thread(sender), CommandFacts::default());
+        self.to_bus.send(ToBus::Command { asker, command, facts });
+        answers
+    }
+
+    /// Asks the cluster value for a step of these slots; the answer comes when it is durable.
+    pub(super) fn transit(
+        &self,
+        slots: &SlotSet,
+        change: TransitChange,
+    ) -> Receiver<Result<Reply, String>> {
+        self.ask_cluster(ClusterCommand::Transit { slots: slots.clone(), change })
+    }
+}
+
+/// Starts the job's thread. `is_past`: a former life of this node has told the target to take the
+/// slots, and all that is left is to learn what became of it.
+pub(super) fn start(job: Arc<Job>, road: Road, is_past: bool) -> std::io::Result<()> {
+    let thread = std::thread::Builder::new().name("migrate-slots".to_owned());
+    thread.spawn(move || run(&job, &road, is_past)).map(drop)
+}
+
+fn run(job: &Job, road: &Road, is_past: bool) {
+    let (name, count) = (&job.name, job.slots.len());
+    tracing::info!("Slot migration {name} begins: {count} slots to node {}.", job.target);
+    let result = if is_past { end_past(job, road) } else { move_all(job, road) };
+    let (state, reason) = match result {
+        Ok(()) => (JobState::Success, String::new()),
+        Err(JobError::Cancelled) => (JobState::Cancelled, String::new()),
+        Err(error) => (JobState::Failed, error.to_string()),
+    };
+    if state == JobState::Failed {
+        tracing::warn!("Slot migration {name} failed: {reason}.");
+    } else {
+        let moved = job.keys_moved.load(Relaxed);
+        tracing::info!("Slot migration {name} ended after {moved} keys.");
+    }
+    job.ended(state, reason);
+}
+
+fn end_past(job: &Job, road: &Road) -> Result<(), JobError> {
+    let mut course = Departure::Bound;
+    settle(job, road, &job.slots, &mut course);
+    if course == Departure::Stayed {
+        return Err(JobError::NotTaken);
+    }
+    wait_until_clean(job, road)
+}
+
+fn move_all(job: &Job, road: &Road) -> Result<(), JobError> {
+    let mut failing_since: Option<Instant> = None;
+    let mut libraries = LibraryCopy::default();
+    for attempt in 1.. {
+        let slots = slots_here(job, road);
+        if slots.is_empty() {
+            break;
+        }
+        let before = job.bytes_moved.load(Relaxed);
+        let slots = part(job, road, slots);
+        let Err(error) = Transfer::run(job, road, slots, &mut libraries) else { continue };
+        if job.is_cancelled() {
+            return Err(JobError::Cancelled);
+        }
+        let has_moved = job.bytes_moved.load(Relaxed) > before;
+        let since = failing_since.filter(|_| !has_moved).unwrap_or_else(Instant::now);
+        failing_since = Some(since);
+        if !error.may_pass() || since.elapsed() >= RETRY_FOR || attempt >= ATTEMPTS_MAX {
+            return Err(error);
+        }
+        tracing::warn!("Slot migration {} begins anew: {error}.", job.name);
+        std::thread::sleep(LOOK_EVERY * 5);
+    }
+    wait_until_clean(job, road)
+}
+
+/// Slots of the job that this node still owns: those that are over there are done.
+fn slots_here(job: &Job, road: &Road) -> SlotSet {
+    let routing = road.shared.bus.routing();
+    job.slots.intersection(&routing.slots_of(job.source))
+}
+
+/// All slots of a node that go to one without any look like a failover to everybody else, and the
+/// new owner would wait for the old one's lease. So they go in two halves.
+fn part(job: &Job, road: &Road, slots: SlotSet) -> SlotSet {
+    let routing = road.shared.bus.routing();
+    let is_newcomer = routing.slots_of(job.target).is_empty();
+    if is_newcomer && slots.len() > 1 && slots == routing.slots_of(job.source) {
+        return slots.iter().take(usize::from(slots.len() / 2)).collect();
+    }
+    slots
+}
+
+/// A job has ended well when nothing of its slots is left here, but for those that came back
+/// meanwhile. Large values are deleted in pieces, which takes as long as it takes.
+fn wait_until_clean(job: &Job, road: &Road) -> Result<(), JobError> {
+    if is_replaced(job, road) {
+        return Err(JobError::Replaced);
+    }
+    let (mut before, mut progress) = (u64::MAX, Instant::now());
+    loop {
+        let slots = job.slots.difference(&slots_here(job, road));
+        let left = road.ask_core(|reply| KeyOrder::Count { slots, reply })?;
+        if left == 0 {
+            return Ok(());
+        }
+        if left != before {
+            (before, progress) = (left, Instant::now());
+        } else if progress.elapsed() >= OWN_PATIENCE {
+            return Err(JobError::NotClean(left));
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// True when this node was failed over in the middle of it: the slots went to its successor, which
+/// is not whom they were meant for.
+fn is_replaced(job: &Job, road: &Road) -> bool {
+    let routing = road.shared.bus.routing();
+    let successor = routing.node(job.source).and_then(|node| node.primary);
+    successor.is_some_and(|id| id != job.target && routing.slots_of(id).intersects(&job.slots))
+}
+
+/// Connects to the target's client port, at the address that the cluster knows now.
+pub(super) fn connect(road: &Road, id: NodeId, patience: Duration) -> Result<Peer, PeerError> {
+    let unknown =
+        |reason: &str| PeerError::Connect { address: id.to_string(), reason: reason.to_owned() };
+    let state = road.shared.bus.state();
+    let target = id.to_string();
+    let known = state.peers.iter().find(|peer| peer.node_id == target);
+    let known = known.ok_or_else(|| unknown("the node is not known any more"))?;
+    if known.fail {
+        return Err(unknown("the node is marked as failed"));
+    }
+    let contexts = contexts(&road.shared);
+    let names = (known.address.as_str(), known.hostname.as_str());
+    let patience = patience.min(ANSWER_PATIENCE);
+    Peer::open(names, known.port, contexts.as_deref(), &credentials(&road.shared), patience)
+}
+
+/// The words of an order about slots.
+pub(super) fn slot_words(order: &str, source: NodeId, slots: &SlotSet) -> Vec<String> {
+    let mut words = vec!["HOLDFAST".to_owned(), order.to_owned(), source.to_string()];
+    for (start, end) in slots.ranges() {
+        words.extend([start.to_string(), end.to_string()]);
+    }
+    words
+}
+
+/// Finds out what became of slots that the target was told to take, however long it takes; until
+/// then nobody is served by this node. Afterwards they are the target's, or open here.
+pub(super) fn settle(job: &Job, road: &Road, slots: &SlotSet, course: &mut Departure) {
+    let mut gone_since: Option<Instant> = None;
+    // A former life may have had two jobs to this target, of which one was done.
+    let (all, mut slots) = (slots, &slots.clone());
+    let mut left;
+    while *course == Departure::Bound {
+        if road.shared.bus.routing().own_number().is_some() {
+            left = all.intersection(&slots_here(job, road));
+            slots = &left;
+        }
+        let news = if slots.is_empty() {
+            News::Claimed
+        } else if is_gone(job, road, &mut gone_since) {
+            News::Gone
+        } else if is_void(road, (job.source, job.target), slots) {
+            News::Void
+        } else {
+            News::Silence
+        };
+        match course.on(news) {
+            Step::Open => open_again(job, road, slots),
+            Step::Keep => {
+                let kept = road.transit(slots, TransitChange::Keep).recv_timeout(OWN_PATIENCE);
+                if matches!(kept, Ok(Ok(_))) && course.on(News::Kept) == Step::Open {
+                    open_again(job, road, slots);
+                } else {
+                    std::thread::sleep(LOOK_EVERY);
+                }
+            }
+            _ if *course == Departure::Bound => std::thread::sleep(LOOK_EVERY),
+            _ => {}
+        }
+    }
+}
+
+/// Serves the slots again, then takes back the leave to claim them.
+pub(super) fn open_again(job: &Job, road: &Road, slots: &SlotSet) {
+    road.order(KeyOrder::Open { job: job.number, slots: slots.clone() });
+    let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_PATIENCE);
+    if let Ok(Err(reason)) = answer {
+        tracing::warn!("Slot migration {} left its mark: {reason}.", job.name);
+    }
+}
+
+/// Asks the target: true when it has not claimed the slots and never will by what the source has
+/// said so far. Its bus thread answers, whatever its core does.
+pub(super) fn is_void(road: &Road, (owner, target): (NodeId, NodeId), slots: &SlotSet) -> bool {
+    let question = ClusterCommand::AskOutcome { target, owner, slots: slots.clone() };
+    matches!(road.ask_cluster(question).recv_timeout(OWN_PATIENCE), Ok(Ok(_)))
+}
+
+/// True when the target is gone for good: the majority says so, this node is with the majority,
+/// and long enough for whoever heard a claim to have told it.
+fn is_gone(job: &Job, road: &Road, since: &mut Option<Instant>) -> bool {
+    let routing = road.shared.bus.routing();
+    let is_failed = routing.node(job.target).is_none_or(|node| node.failed);
+    let has_leave = road.shared.leave.allows(road.shared.clock.now_ms());
+    if !(is_failed && routing.ok && has_leave) {
+        *since = None;
+        return false;
+    }
+    let timeout_ms = road.shared.config.load().int(Name::ClusterNodeTimeout).max(0) as u64;
+    let enough = Duration::from_millis(1000 + timeout_ms / 2);
+    since.get_or_insert_with(Instant::now).elapsed() >= enough
+}
+
+/// How this node proves itself to other nodes' client ports.
+pub(crate) fn credentials(shared: &Shared) -> Credentials {
+    let config = shared.config.load();
+    let (user, password) = (config.text(Name::Masteruser), config.text(Name::Masterauth));
+    Credentials {
+        user: user.as_bytes().to_vec(),
+        password: (!password.is_empty()).then(|| password.as_bytes().to_vec()),
+        second: peer_password(&config, unix_ms() as i64).map(String::into_bytes),
+    }
+}

@@ -1,0 +1,330 @@
+//! What replicas on both sides must have before the slots are closed.
+//!
+//! ```text
+//!   of the target  one has what has come: the source deletes its own copy right after the claim
+//!   of the source  all know that the target may claim: each of them may be the next primary
+//! ```
+//!
+//! Both take moments as a rule, and minutes when a replica is just syncing; meanwhile the slots are
+//! served here and the stream flows on. Nobody waits for a replica that the majority calls failed.
+//! A PSYNC client that is no member of the shard counts on neither side.
+//! Not known here: what follows (`transfer.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::handover::News;
+use holdfast_cluster::{Reply, TransitChange};
+use holdfast_wire::id::NodeId;
+use holdfast_wire::resp::Value;
+use holdfast_wire::slot::SlotSet;
+
+use super::job::{JobError, LOOK_EVERY, Road, connect};
+use crate::engine::migration::KeyOrder;
+use crate::engine::migration::announcements::Heard;
+use crate::net::peer::{Peer, PeerError, is_disabled};
+
+/// How long replicas may make no progress before the job fails.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// How long the target may claim while the source's replicas have not all heard of it; then the
+/// source takes the word back for a moment, since it can hand over to none of them meanwhile.
+const HEARD_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long the target waits for its replica in one go.
+const REPLICA_MS: &str = "1000";
+
+/// A replica of the target that took no longer than this is waited for while the slots are closed.
+const QUICK: Duration = Duration::from_millis(10);
+
+/// For so long it counts that a replica of the target had everything.
+const COUNTS_FOR: Duration = Duration::from_secs(1);
+
+/// Why nothing changes hands although all has been sent.
+const TARGET_ALONE: &str = "no replica of the target has had what came for a minute; see why they \
+                            do not keep up, or remove them";
+const SOURCE_ALONE: &str = "is alive and has not followed it for a minute; see why, or remove it. \
+                            A Redis or Valkey replica must announce the port, and announce or \
+                            connect from the address or hostname, that CLUSTER NODES shows for it";
+
+/// True when the majority knows a living replica of that node.
+fn has_replica(road: &Road, id: NodeId) -> bool {
+    let routing = road.shared.bus.routing();
+    routing.nodes.iter().any(|node| node.primary == Some(id) && !node.failed)
+}
+
+/// Whether some replica of the target has what has come.
+#[derive(Default)]
+pub(super) struct Second {
+    asked: Option<Question>,
+    had_all: Option<Instant>,
+    /// It had everything in a moment, by this kind of question.
+    quick: Option<Counting>,
+}
+
+/// Whom the target counts as a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Counting {
+    /// The members of its shard.
+    Members,
+    /// Every PSYNC client. A target of version 0.1.0 offers nothing else.
+    Connections,
+}
+
+impl Counting {
+    /// The request that waits until one of them has everything.
+    fn wait(self, timeout_ms: &str) -> [&str; 3] {
+        match self {
+            Self::Members => ["HOLDFAST", "WAIT-REPLICA", timeout_ms],
+            Self::Connections => ["WAIT", "1", timeout_ms],
+        }
+    }
+
+    /// The request that lists them.
+    fn list(self) -> [&'static str; 2] {
+        match self {
+            Self::Members => ["HOLDFAST", "REPLICAS"],
+            Self::Connections => ["INFO", "replication"],
+        }
+    }
+}
+
+/// A thread asks; it ends soon after nobody wants to know any more.
+struct Question {
+    answer: Receiver<Result<(Duration, Counting), &'static str>>,
+    _wanted: Arc<()>,
+}
+
+impl Second {
+    /// The request that waits for the replica once more, if it was quick before.
+    pub(super) fn quick_wait<'a>(&self, timeout_ms: &'a str) -> Option<[&'a str; 3]> {
+        self.quick.map(|counting| counting.wait(timeout_ms))
+    }
+
+    /// True when a replica has what has come, or there is none. Otherwise somebody is being asked;
+    /// `prepare` runs before that.
+    pub(super) fn has_all(
+        &mut self,
+        road: &Road,
+        target: NodeId,
+        prepare: impl FnOnce() -> Result<(), PeerError>,
+    ) -> Result<bool, JobError> {
+        if !has_replica(road, target) {
+            *self = Self::default();
+            return Ok(true);
+        }
+        let Some(question) = &self.asked else {
+            if self.had_all.is_some_and(|at| at.elapsed() < COUNTS_FOR) {
+                return Ok(true);
+            }
+            prepare()?;
+            self.asked = Some(ask(road, target)?);
+            return Ok(false);
+        };
+        match question.answer.try_recv() {
+            Err(TryRecvError::Empty) => return Ok(false),
+            Err(TryRecvError::Disconnected) => {}
+            Ok(Ok((took, counting))) => {
+                self.quick = (took < QUICK).then_some(counting);
+                self.had_all = Some(Instant::now());
+            }
+            Ok(Err(reason)) => return Err(not_handed_over(reason)),
+        }
+        self.asked = None;
+        Ok(self.had_all.is_some())
+    }
+}
+
+fn not_handed_over(reason: &str) -> JobError {
+    JobError::Refused { what: "hand the slots over", reason: reason.to_owned() }
+}
+
+fn ask(road: &Road, target: NodeId) -> Result<Question, JobError> {
+    let (sender, answer) = channel();
+    let wanted = Arc::new(());
+    let (road, is_wanted) = (road.clone(), Arc::downgrade(&wanted));
+    let thread = std::thread::Builder::new().name("await-replica".to_owned());
+    let begun = thread.spawn(move || {
+        if let Some(answer) = await_replica(&road, target, &is_wanted) {
+            let _ = sender.send(answer);
+        }
+    });
+    begun.map_err(|error| not_handed_over(&error.to_string()))?;
+    Ok(Question { answer, _wanted: wanted })
+}
+
+/// Tells how long it took the replica that was first; none when nobody wants to know.
+fn await_replica(
+    road: &Road,
+    target: NodeId,
+    wanted: &Weak<()>,
+) -> Option<Result<(Duration, Counting), &'static str>> {
+    let mut counting = Counting::Members;
+    let (mut peer, mut before, mut since) = (None, BTreeMap::new(), Instant::now());
+    while wanted.strong_count() > 0 {
+        match look(road, target, counting, &mut peer) {
+            Ok(Look::HasAll(took)) => return Some(Ok((took, counting))),
+            Ok(Look::Syncs) => since = Instant::now(),
+            Ok(Look::Offsets(offsets)) if offsets != before => {
+                (before, since) = (offsets, Instant::now());
+            }
+            Ok(Look::Offsets(_)) => {}
+            Err(PeerError::Refused(text))
+                if counting == Counting::Members && is_disabled(&text) =>
+            {
+                counting = Counting::Connections;
+            }
+            Err(_) => {
+                // The stream has a connection of its own, and says what is wrong with the target.
+                peer = None;
+                std::thread::sleep(LOOK_EVERY * 5);
+            }
+        }
+        if since.elapsed() >= PATIENCE {
+            return Some(Err(TARGET_ALONE));
+        }
+    }
+    None
+}
+
+/// How the target's replicas stand.
+#[derive(Debug, PartialEq, Eq)]
+enum Look {
+    /// One had everything after so long.
+    HasAll(Duration),
+    /// One is getting a copy, which takes as long as it takes.
+    Syncs,
+    /// How far each is.
+    Offsets(BTreeMap<String, String>),
+}
+
+fn look(
+    road: &Road,
+    target: NodeId,
+    counting: Counting,
+    peer: &mut Option<Peer>,
+) -> Result<Look, PeerError> {
+    let peer = match peer {
+        Some(peer) => peer,
+        None => peer.insert(connect(road, target, Duration::from_secs(5))?),
+    };
+    let began = Instant::now();
+    if let Value::Integer(1..) = peer.call(&counting.wait(REPLICA_MS))? {
+        return Ok(Look::HasAll(began.elapsed()));
+    }
+    let info = peer.call(&counting.list())?;
+    Ok(standing(&String::from_utf8_lossy(info.as_bytes().unwrap_or_default())))
+}
+
+/// Reads `slave0:ip=10.0.0.1,port=6379,state=online,offset=5,lag=0`.
+fn standing(info: &str) -> Look {
+    let mut offsets = BTreeMap::new();
+    for line in info.lines() {
+        let Some((name, facts)) = line.split_once(':') else { continue };
+        let fact = |name: &str| {
+            facts.split(',').find_map(|fact| fact.strip_prefix(name)?.strip_prefix('='))
+        };
+        let (Some(state), Some(offset)) = (fact("state"), fact("offset")) else { continue };
+        if state != "online" {
+            return Look::Syncs;
+        }
+        offsets.insert(name.to_owned(), offset.to_owned());
+    }
+    Look::Offsets(offsets)
+}
+
+/// The word that the target may claim: durable here, and known to this node's replicas.
+pub(super) struct Leave {
+    durable: Receiver<Result<Reply, String>>,
+    epoch_max: Option<u64>,
+    heard: Option<Receiver<Heard>>,
+    /// Who had heard it when that was last known.
+    by: Heard,
+    asked: Instant,
+}
+
+impl Leave {
+    /// Asks for it.
+    pub(super) fn ask(road: &Road, slots: &SlotSet, target: NodeId) -> Self {
+        let durable = road.transit(slots, TransitChange::Leave(target));
+        let by = Heard::BySomeSoon;
+        Self { durable, epoch_max: None, heard: None, by, asked: Instant::now() }
+    }
+
+    /// What came of it, once something has.
+    pub(super) fn hear(&mut self, road: &Road, slots: &SlotSet) -> Option<News> {
+        let Some(epoch_max) = self.epoch_max else {
+            match self.durable.try_recv() {
+                Ok(Ok(Reply::Integer(epoch_max))) => self.epoch_max = u64::try_from(epoch_max).ok(),
+                Err(TryRecvError::Empty) => return None,
+                _ => return Some(News::MayNot),
+            }
+            return None;
+        };
+        match self.heard.as_ref().map(Receiver::try_recv) {
+            Some(Ok(Heard::ByAll)) => return Some(News::MayLeave(epoch_max)),
+            Some(Ok(by)) => self.by = by,
+            Some(Err(TryRecvError::Empty)) => return None,
+            _ => {}
+        }
+        if self.asked.elapsed() >= HEARD_WITHIN {
+            return Some(News::MayNot);
+        }
+        let (reply, heard) = channel();
+        road.order(KeyOrder::WhoHeard { slots: slots.clone(), reply });
+        self.heard = Some(heard);
+        None
+    }
+
+    /// True when a replica that does not follow this node has kept it from giving its word.
+    pub(super) fn is_unheard(&self) -> bool {
+        self.epoch_max.is_some() && matches!(self.by, Heard::NotByAll(_))
+    }
+
+    /// That replica, if it is known.
+    pub(super) fn missing(&self) -> Option<NodeId> {
+        if let Heard::NotByAll(replica) = self.by { replica } else { None }
+    }
+}
+
+/// Since when this node's replicas have not heard its word.
+#[derive(Default)]
+pub(super) struct Unheard(Option<Instant>);
+
+impl Unheard {
+    /// They have heard it, or it was not given.
+    pub(super) fn ends(&mut self) {
+        self.0 = None;
+    }
+
+    /// One of them has not, again. An error when that goes on for too long.
+    pub(super) fn goes_on(&mut self, replica: Option<NodeId>) -> Result<(), JobError> {
+        let since = self.0.get_or_insert_with(Instant::now);
+        if since.elapsed() < PATIENCE {
+            return Ok(());
+        }
+        let id = replica.map(|id| format!(" ({id})")).unwrap_or_default();
+        Err(not_handed_over(&format!("a replica of this node{id} {SOURCE_ALONE}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_is_getting_a_copy_makes_progress_and_one_that_stands_still_does_not() {
+        let online = "role:master\r\nslave0:ip=::1,port=1,state=online,offset=5,lag=0\r\n";
+        let later = online.replace("lag=0", "lag=9");
+        assert_eq!(standing(online), standing(&later));
+        assert_ne!(standing(online), standing(&online.replace("offset=5", "offset=6")));
+        let syncs = format!("{online}slave1:ip=::1,port=2,state=send_bulk,offset=0,lag=0\r\n");
+        assert_eq!(standing(&syncs), Look::Syncs);
+        assert_eq!(
+            standing("role:master\r\nconnected_slaves:0\r\n"),
+            Look::Offsets(BTreeMap::new())
+        );
+    }
+}

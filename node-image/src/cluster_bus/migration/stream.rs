@@ -1,0 +1,283 @@
+//! The stream from the source of a migration to its target, over one connection after the other.
+//!
+//! ```text
+//!   FEED 7, 8, 9 ──x      RESUME ──> "8 have run, and their sum is s"      FEED 9, 10 ──>
+//! ```
+//!
+//! FEEDs are kept until they are answered, so that a broken link costs only those. Once the slots
+//! are closed clients wait, and a break ends the attempt. Not known here: what the requests say.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use holdfast_wire::resp::Value;
+use holdfast_wire::resp::request::{self, Parser, encode_into};
+
+use super::job::{LOOK_EVERY, Road, connect};
+use super::jobs::Job;
+use crate::base::clock::unix_ms;
+use crate::engine::migration::KeyOrder;
+use crate::messages::flow_control::Flow;
+use crate::net::peer::{Peer, PeerError};
+
+/// A FEED has about so many bytes, and so many are on their way at the same time.
+const FEED_BYTES: usize = 32 * 1024;
+const AHEAD: usize = 4;
+
+/// The answer to a FEED, instead of OK, of a target whose clients would feel the full speed
+/// (`engine/time_budget.rs`).
+pub(crate) const GENTLY: &str = "GENTLY";
+
+/// So many keys are on their way to such a target at once.
+const GENTLE_KEYS: u64 = 64;
+
+/// How long an answer is waited for; the target may have a long command of its own to run.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+
+/// For so long a broken link is tried again, and so long each try may take.
+pub(crate) const RESUME_FOR: Duration = Duration::from_secs(3);
+const TRY_FOR: Duration = Duration::from_secs(1);
+
+/// A place in the stream. The sum tells when the target has refused one FEED and run the next.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Place {
+    feeds: u64,
+    sum: u32,
+}
+
+impl Place {
+    /// The place behind another FEED.
+    pub(crate) fn behind(self, requests: &[u8]) -> Self {
+        Self { feeds: self.feeds + 1, sum: crc32c::crc32c_append(self.sum, requests) }
+    }
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{}-{:08x}", self.feeds, self.sum)
+    }
+}
+
+/// A FEED that was not answered.
+struct Sent {
+    from: Place,
+    bytes: Vec<u8>,
+    weight: Weight,
+}
+
+/// What the core counts as on its way, and keys in it.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Weight {
+    pub bytes: usize,
+    pub changes: usize,
+    pub keys: u64,
+}
+
+/// The stream to the target.
+pub(super) struct Line<'a> {
+    pub job: &'a Job,
+    pub road: &'a Road,
+    pub peer: Peer,
+    pub flow: Arc<Flow>,
+    db: usize,
+    buffer: Vec<u8>,
+    /// Of what is in the buffer.
+    pub weight: Weight,
+    unanswered: VecDeque<Sent>,
+    /// Behind the last FEED.
+    end: Place,
+    /// Since when links break and nothing is taken.
+    broken_since: Option<Instant>,
+    /// The slots are closed: clients wait for the rest, which is sent without waiting for answers.
+    pub hurries: bool,
+    pub spoke: Instant,
+}
+
+impl<'a> Line<'a> {
+    /// Over a connection on which the target has agreed to take the slots in.
+    pub(super) fn new(job: &'a Job, road: &'a Road, peer: Peer, flow: Arc<Flow>) -> Self {
+        Self {
+            job,
+            road,
+            peer,
+            flow,
+            db: 0,
+            buffer: Vec::new(),
+            weight: Weight::default(),
+            unanswered: VecDeque::new(),
+            end: Place::default(),
+            broken_since: None,
+            hurries: false,
+            spoke: Instant::now(),
+        }
+    }
+
+    /// Adds a request.
+    pub(super) fn request(&mut self, words: &[&[u8]]) -> Result<(), PeerError> {
+        encode_into(&mut self.buffer, words);
+        if self.buffer.len() >= FEED_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Before another key. A target runs all FEEDs that have come before it answers its clients,
+    /// and new keys cost it most; one that asks for gentleness gets few at a time.
+    pub(super) fn spare_target(&mut self) -> Result<(), PeerError> {
+        if self.hurries || !self.flow.may_dawdle() {
+            return Ok(());
+        }
+        let sent: u64 = self.unanswered.iter().map(|sent| sent.weight.keys).sum();
+        if sent + self.weight.keys >= GENTLE_KEYS {
+            self.flush()?;
+            self.hear_all()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn select(&mut self, db: usize) -> Result<(), PeerError> {
+        if std::mem::replace(&mut self.db, db) == db {
+            return Ok(());
+        }
+        self.request(&[b"SELECT", db.to_string().as_bytes()])
+    }
+
+    /// Adds requests of the log; many of them are cut into several FEEDs.
+    pub(super) fn effects(&mut self, bytes: &[u8]) -> Result<(), PeerError> {
+        let limits = request::Limits::authenticated(usize::MAX);
+        let (mut parser, mut at) = (Parser::new(), 0);
+        while self.buffer.len() + bytes.len() - at > FEED_BYTES {
+            let Ok(request::Step::Request { end }) = parser.next(bytes, at, &limits) else { break };
+            self.buffer.extend_from_slice(bytes.get(at..end).unwrap_or_default());
+            self.weight.changes += end - at;
+            at = end;
+            if self.buffer.len() >= FEED_BYTES {
+                self.flush()?;
+            }
+        }
+        self.buffer.extend_from_slice(bytes.get(at..).unwrap_or_default());
+        self.weight.changes += bytes.len() - at;
+        Ok(())
+    }
+
+    /// Nothing is to be sent or to be heard.
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_flushed() && self.unanswered.is_empty()
+    }
+
+    pub(super) fn is_flushed(&self) -> bool {
+        self.buffer.is_empty() && self.weight == Weight::default()
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), PeerError> {
+        if self.is_flushed() {
+            return Ok(());
+        }
+        self.feed()
+    }
+
+    pub(super) fn feed(&mut self) -> Result<(), PeerError> {
+        let mut bytes = Vec::with_capacity(self.buffer.len() + 64);
+        encode_into(&mut bytes, &[&b"HOLDFAST"[..], b"FEED", &self.buffer]);
+        let (from, sent) = (self.end, self.peer.send(&bytes));
+        self.end = from.behind(&self.buffer);
+        self.buffer.clear();
+        self.spoke = Instant::now();
+        self.unanswered.push_back(Sent { from, bytes, weight: std::mem::take(&mut self.weight) });
+        sent.or_else(|error| self.resume(error))?;
+        while self.unanswered.len() > AHEAD && !self.hurries {
+            self.hear()?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the answer to the oldest FEED.
+    pub(super) fn hear(&mut self) -> Result<(), PeerError> {
+        match self.peer.answer() {
+            Ok(answer) => self.heard(&answer),
+            Err(error) => self.resume(error),
+        }
+    }
+
+    /// Goes on over a new connection, or gives the error back.
+    fn resume(&mut self, error: PeerError) -> Result<(), PeerError> {
+        let since = *self.broken_since.get_or_insert_with(Instant::now);
+        while !self.hurries && !self.job.is_cancelled() && since.elapsed() < RESUME_FOR {
+            std::thread::sleep(LOOK_EVERY);
+            match self.connect_anew() {
+                Ok(()) => {
+                    tracing::info!("Slot migration {} is resumed: {error}.", self.job.name);
+                    return Ok(());
+                }
+                // It has started again, dropped what came, or is of an older version.
+                Err(PeerError::Refused(_)) => break,
+                Err(_) => {}
+            }
+        }
+        Err(error)
+    }
+
+    fn connect_anew(&mut self) -> Result<(), PeerError> {
+        self.peer = connect(self.road, self.job.target, TRY_FOR)?;
+        let theirs = self.peer.call(&["HOLDFAST", "RESUME", &self.job.name])?;
+        let mut places = self.unanswered.iter().map(|sent| sent.from).chain([self.end]);
+        let run = places.position(|place| theirs.as_bytes() == Some(place.to_string().as_bytes()));
+        let run = run.ok_or_else(|| PeerError::Refused("it has run something else".to_owned()))?;
+        (0..run).for_each(|_| self.taken());
+        self.peer.set_patience(PATIENCE);
+        self.unanswered.iter().try_for_each(|sent| self.peer.send(&sent.bytes))
+    }
+
+    /// The target need not wait for another connection. If it does not hear that, it waits in vain.
+    pub(super) fn abandon(&mut self) {
+        if self.broken_since.is_none() {
+            self.peer.set_patience(TRY_FOR);
+            if self.unanswered.drain(..).all(|_| self.peer.answer().is_ok()) {
+                let _ = self.peer.call(&["HOLDFAST", "ABANDON"]);
+            }
+        }
+    }
+
+    fn heard(&mut self, answer: &Value) -> Result<(), PeerError> {
+        if let Value::Error(text) = answer {
+            self.unanswered.pop_front();
+            return Err(PeerError::Refused(String::from_utf8_lossy(text).into_owned()));
+        }
+        self.flow.is_gentle.store(answer.as_bytes() == Some(GENTLY.as_bytes()), Relaxed);
+        self.taken();
+        Ok(())
+    }
+
+    /// The oldest FEED has run.
+    fn taken(&mut self) {
+        let Some(sent) = self.unanswered.pop_front() else { return };
+        let Weight { bytes, changes, keys } = sent.weight;
+        self.broken_since = None;
+        let now_ms = unix_ms();
+        self.job.keys_moved.fetch_add(keys, Relaxed);
+        self.job.bytes_moved.fetch_add((bytes + changes) as u64, Relaxed);
+        self.job.updated_ms.store(now_ms, Relaxed);
+        self.job.acked_ms.store(now_ms, Relaxed);
+        self.flow.lend(sent.bytes.len(), changes);
+        if self.flow.taken(bytes, changes, now_ms as i64) {
+            self.road.order(KeyOrder::Look);
+        }
+    }
+
+    /// Sends the rest: true when the target has taken everything by then. Where nothing is left, it
+    /// has still said that it listens.
+    pub(super) fn finish_until(&mut self, until: Instant) -> Result<bool, PeerError> {
+        self.feed()?;
+        while !self.unanswered.is_empty() {
+            let Some(answer) = self.peer.answer_until(until)? else { return Ok(false) };
+            self.heard(&answer)?;
+        }
+        Ok(true)
+    }
+
+    pub(super) fn hear_all(&mut self) -> Result<(), PeerError> {
+        while !self.unanswered.is_empty() {
+            self.hear()?;
+        }
+        Ok(())
+    }
+}

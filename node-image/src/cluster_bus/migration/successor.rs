@@ -1,0 +1,49 @@
+//! A replica whose primary was giving slots away asks what became of them before it takes its
+//! place.
+//!
+//! ```text
+//!   the primary has failed ─> the cluster value wants to know (transit.wants_outcome)
+//!   this thread ── by the bus ──> target    void: no claim will be made, the replica stands
+//!                                           open: the bus tells of the claim, and the replica
+//!                                                 stands; or it is asked again
+//! ```
+//!
+//! The same question that the source's next life asks; see `handover` and docs/adr/0008. Not
+//! known here: elections, and how a replica hears what its primary has said
+//! (`engine/migration/announcements.rs`).
+
+use holdfast_cluster::{SlotMap, TransitChange};
+
+use super::job::{LOOK_EVERY, OWN_PATIENCE, Road, is_void};
+
+/// Asks until nobody wants to know.
+pub(super) fn start(road: Road) -> std::io::Result<()> {
+    let thread = std::thread::Builder::new().name("ask-outcome".to_owned());
+    thread.spawn(move || run(&road)).map(drop)
+}
+
+fn run(road: &Road) {
+    loop {
+        let routing = road.shared.bus.routing();
+        if !routing.transit.wants_outcome {
+            return;
+        }
+        ask(road, &routing);
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+fn ask(road: &Road, routing: &SlotMap) {
+    let Some(primary) = routing.my_primary else { return };
+    let slots_left = routing.slots_of(primary);
+    for (target, leaving) in &routing.transit.promised {
+        // Some may have been claimed by an earlier word to the same target.
+        let slots = leaving.slots.intersection(&slots_left);
+        if !slots.is_empty() && is_void(road, (primary, *target), &slots) {
+            tracing::info!("Node {target} has not taken slots of {primary}, and will not.");
+            let known = road.transit(&slots, TransitChange::Stay);
+            // Until it is, the same would be asked again.
+            let _ = known.recv_timeout(OWN_PATIENCE);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! What a node tells about itself: `HOLDFAST STATE`, /metrics, the probes.
+//!
+//! The bus thread makes a [`NodeState`] from the cluster value and from the counters that the core
+//! publishes; others read the newest one through [`BusView`] without a lock. Not known here: how
+//! it is shown.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use arc_swap::ArcSwap;
+use holdfast_cluster::{PacketCounters, SlotMap};
+use holdfast_wire::id::NodeId;
+use holdfast_wire::state::{BootState, NodeState};
+
+use super::event_loop::{self, Bus};
+use crate::base::clock::unix_ms;
+use crate::base::stats::Gauge;
+use crate::config::Name;
+use crate::engine::acl::user;
+use crate::engine::migration::open_slots;
+use crate::messages::pubsub::Way;
+
+/// What the bus thread last showed.
+pub struct BusView {
+    state: ArcSwap<NodeState>,
+    routing: ArcSwap<SlotMap>,
+    tick_ms: AtomicU64,
+    links: AtomicU64,
+    link_bytes: AtomicU64,
+    packets_sent: AtomicU64,
+    packets_received: AtomicU64,
+    packets_refused: AtomicU64,
+    /// Published messages on their way from the core to other nodes.
+    pub(crate) outgoing: Way,
+    /// Published messages on their way from other nodes to the core.
+    pub(crate) incoming: Way,
+}
+
+impl Default for BusView {
+    fn default() -> Self {
+        Self {
+            state: ArcSwap::default(),
+            routing: ArcSwap::from_pointee(SlotMap::empty(NodeId::default())),
+            tick_ms: AtomicU64::new(0),
+            links: AtomicU64::new(0),
+            link_bytes: AtomicU64::new(0),
+            packets_sent: AtomicU64::new(0),
+            packets_received: AtomicU64::new(0),
+            packets_refused: AtomicU64::new(0),
+            outgoing: Way::default(),
+            incoming: Way::default(),
+        }
+    }
+}
+
+impl BusView {
+    /// The newest state; empty before the bus thread runs.
+    pub fn state(&self) -> Arc<NodeState> {
+        self.state.load_full()
+    }
+
+    /// The newest routing.
+    pub fn routing(&self) -> Arc<SlotMap> {
+        self.routing.load_full()
+    }
+
+    /// Unix time in milliseconds of the bus thread's last turn; 0 before the first.
+    pub fn tick_ms(&self) -> u64 {
+        self.tick_ms.load(Relaxed)
+    }
+
+    /// Connections of the bus, in both directions.
+    pub fn links(&self) -> u64 {
+        self.links.load(Relaxed)
+    }
+
+    /// What they take of the memory, as of the last change of the state.
+    pub fn link_bytes(&self) -> u64 {
+        self.link_bytes.load(Relaxed)
+    }
+
+    /// Packets sent, received, and refused.
+    pub fn packets(&self) -> (u64, u64, u64) {
+        let read = |counter: &AtomicU64| counter.load(Relaxed);
+        (read(&self.packets_sent), read(&self.packets_received), read(&self.packets_refused))
+    }
+
+    /// Published messages that were lost since there was no room for them, here or on a link.
+    pub fn messages_lost(&self) -> u64 {
+        self.outgoing.lost() + self.incoming.lost()
+    }
+
+    pub(super) fn store_routing(&self, map: Arc<SlotMap>) {
+        self.routing.store(map);
+    }
+
+    pub(super) fn tick(&self) {
+        self.tick_ms.store(unix_ms(), Relaxed);
+    }
+}
+
+impl Bus {
+    /// Makes the view anew when it is old, but not more often than its readers can use.
+    pub(super) fn show(&mut self) {
+        self.shared.bus.tick();
+        self.shared.bus.links.store(self.links.len() as u64, Relaxed);
+        if !self.view_is_old || self.now_ms < self.next_view_ms {
+            return;
+        }
+        // What it costs grows with the cluster.
+        let pace_ms = event_loop::VIEW_EVERY_MS.max(2 * self.links.len() as u64);
+        self.next_view_ms = self.now_ms + pace_ms;
+        // A job's progress is no event.
+        self.view_is_old = self.jobs.any_running();
+        let view = &self.shared.bus;
+        view.link_bytes.store(self.links.bytes() as u64, Relaxed);
+        let counters = self.node.counters();
+        view.packets_sent.store(total(&counters.sent), Relaxed);
+        view.packets_received.store(total(&counters.received), Relaxed);
+        view.packets_refused
+            .store(counters.malformed + counters.other_cluster + counters.foreign, Relaxed);
+        view.state.store(Arc::new(self.state()));
+    }
+
+    /// One consistent look at this node, made now.
+    pub(super) fn state(&self) -> NodeState {
+        let mut state = self.node.state();
+        let (shared, config) = (&self.shared, self.shared.config.load());
+        let size = |gauge: &Gauge| u64::try_from(gauge.get()).unwrap_or(0);
+        // The value knows of lame and leaving; only the shell knows whether the data is read.
+        if state.boot == BootState::Ready {
+            state.boot = shared.boot();
+        }
+        config.text(Name::HoldfastPodUid).clone_into(&mut state.pod_uid);
+        crate::VERSION.clone_into(&mut state.version);
+        state.keys = size(&shared.stats.keys);
+        state.used_bytes = size(&shared.stats.used_bytes);
+        state.volume = shared.stats.disk.volume();
+        if let Some(fault) = shared.stats.disk.fault() {
+            (state.disk_fault, state.refuses_writes) = (fault.message, fault.refuses_writes);
+        }
+        state.owes_file = shared.stats.owes_file.get() != 0;
+        state.fence_token = self.controls.fence();
+        let users = shared.users.load();
+        state.users_revision.clone_from(&users.revision);
+        state.users_fault.clone_from(&users.fault);
+        let config_file = shared.config_file.load();
+        state.config_revision.clone_from(&config_file.revision);
+        state.config_fault.clone_from(&config_file.fault);
+        if !config.text(Name::RequirepassFile).is_empty() {
+            state.password_digest = user::hash(config.text(Name::Requirepass).as_bytes());
+        }
+        state.certificate = shared.tls.contexts().and_then(|contexts| contexts.shown.clone());
+        state.trust = shared.tls.contexts().and_then(|contexts| contexts.trust.clone());
+        state.certificate_fault = shared.tls.fault();
+        state.migrations = self.jobs.states();
+        state.open_slots = open_slots::state(shared);
+        state
+    }
+}
+
+fn total(counters: &PacketCounters) -> u64 {
+    counters.named().iter().map(|(_, count)| count).sum()
+}

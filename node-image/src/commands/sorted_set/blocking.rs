@@ -1,0 +1,53 @@
+//! Commands on sorted sets that wait for a member.
+//!
+//! As with lists (`blocking_list.rs`): each first tries what its sister that does not wait would
+//! do, and is run again from the start whenever one of its keys was written. What it then takes
+//! reaches replicas as the sister's command.
+
+use super::pop::{End, PopMany, take};
+use crate::commands::blocking_list::wait;
+use crate::commands::parse::deadline_ms;
+use crate::commands::{CommandError, Ctx, Outcome};
+use crate::engine::keyspace::access::Ended;
+
+fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> Ended {
+    let (timeout, keys) = match args {
+        [_, keys @ .., timeout] => (timeout, keys),
+        _ => return Err(CommandError::SYNTAX),
+    };
+    let deadline_ms = deadline_ms(timeout, ctx.now_ms)?;
+    for key in keys {
+        let taken = take(ctx, key, (end, 1), false, |reply, _| {
+            reply.array(3);
+            reply.bulk(key);
+        });
+        let taken = match taken {
+            // A key that turned into something else is one more to wait for.
+            Err(_) if ctx.woken => continue,
+            result => result?,
+        };
+        if taken.is_none() {
+            continue;
+        }
+        ctx.effect(&[end.pop_name(), key]);
+        return Ok(Outcome::Done);
+    }
+    wait(keys, deadline_ms)
+}
+
+/// `BZPOPMIN key... timeout`
+pub(super) fn bzpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+    pop(ctx, args, End::Min)
+}
+
+/// `BZPOPMAX key... timeout`
+pub(super) fn bzpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+    pop(ctx, args, End::Max)
+}
+
+/// `BZMPOP timeout numkeys key... MIN|MAX [COUNT n]`
+pub(super) fn bzmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+    let wish = PopMany::parse(args.get(2..).unwrap_or_default())?;
+    let deadline_ms = deadline_ms(args[1], ctx.now_ms)?;
+    if wish.run(ctx)? { Ok(Outcome::Done) } else { wait(wish.keys, deadline_ms) }
+}

@@ -1,0 +1,126 @@
+//! `rename-command`: commands that go by another name, or by none.
+//!
+//! Only what clients and scripts say is translated. Rules for users, the slow log, the append-only
+//! file and replicas know every command by its own name, so that a renamed command is neither
+//! missed by a rule nor unknown to a file or a replica without the same renames.
+//! Not known here: when a request is translated.
+
+use crate::commands::table;
+
+/// What the first word of a request means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Meaning {
+    /// What it says.
+    Itself,
+    /// The command of this name.
+    Of(&'static str),
+    /// Nothing: that command has another name now, or none.
+    Nothing,
+}
+
+/// The renames of a configuration.
+#[derive(Debug, Clone, Default)]
+pub struct Renamed {
+    /// A command's own name, and the one it goes by; empty for none.
+    pairs: Vec<(&'static str, String)>,
+    concerns_plain: bool,
+}
+
+impl Renamed {
+    /// Reads the words of a line of the configuration file.
+    pub fn add(&mut self, words: &[&str]) -> Result<(), String> {
+        let [old, new] = words else { return Err("wrong number of arguments".into()) };
+        let name = match self.meaning(old.as_bytes()) {
+            Meaning::Itself => table::find(old.as_bytes()).map(|command| command.name),
+            Meaning::Of(name) => Some(name),
+            Meaning::Nothing => None,
+        };
+        let name = name.ok_or_else(|| "No such command in rename-command".to_owned())?;
+        self.pairs.retain(|(known, _)| *known != name);
+        let is_taken = match self.meaning(new.as_bytes()) {
+            Meaning::Itself => *new != name && table::find(new.as_bytes()).is_some(),
+            Meaning::Of(_) => true,
+            Meaning::Nothing => false,
+        };
+        if is_taken {
+            return Err("Target command name already exists".into());
+        }
+        self.concerns_plain |= table::find(name.as_bytes()).is_some_and(|found| found.is_plain);
+        self.pairs.push((name, (*new).to_owned()));
+        Ok(())
+    }
+
+    /// True when a command that most requests are about is among them.
+    pub fn concerns_plain(&self) -> bool {
+        self.concerns_plain
+    }
+
+    /// What a word means; letters may be small or large.
+    pub fn meaning(&self, word: &[u8]) -> Meaning {
+        if self.pairs.is_empty() || word.is_empty() {
+            return Meaning::Itself;
+        }
+        let is = |name: &str| name.as_bytes().eq_ignore_ascii_case(word);
+        match self.pairs.iter().find(|(_, new)| is(new)) {
+            Some((name, _)) => Meaning::Of(name),
+            None if self.pairs.iter().any(|(name, _)| is(name)) => Meaning::Nothing,
+            None => Meaning::Itself,
+        }
+    }
+
+    /// A request as if nothing were renamed; `None` when it is as it was, an error when its name
+    /// means nothing.
+    pub fn translated<'a>(&self, args: &[&'a [u8]]) -> Result<Option<Vec<&'a [u8]>>, NoMeaning> {
+        let Some((word, rest)) = args.split_first() else { return Ok(None) };
+        match self.meaning(word) {
+            Meaning::Itself => Ok(None),
+            Meaning::Of(name) => Ok(Some([&[name.as_bytes()], rest].concat())),
+            Meaning::Nothing => Err(NoMeaning),
+        }
+    }
+}
+
+/// The name of a request means nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NoMeaning;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn renamed(lines: &[[&str; 2]]) -> Renamed {
+        let mut renamed = Renamed::default();
+        lines.iter().for_each(|line| renamed.add(line).unwrap());
+        renamed
+    }
+
+    #[test]
+    fn a_renamed_command_is_known_by_its_new_name_only() {
+        let renamed = renamed(&[["FLUSHALL", "badger"], ["keys", ""]]);
+        assert_eq!(renamed.meaning(b"Badger"), Meaning::Of("flushall"));
+        assert_eq!(renamed.meaning(b"flushall"), Meaning::Nothing);
+        assert_eq!(renamed.meaning(b"KEYS"), Meaning::Nothing);
+        assert_eq!(renamed.meaning(b"get"), Meaning::Itself);
+        let words: [&[u8]; 2] = [b"BADGER", b"async"];
+        assert_eq!(renamed.translated(&words), Ok(Some(vec![&b"flushall"[..], b"async"])));
+        assert!(!renamed.concerns_plain());
+    }
+
+    #[test]
+    fn names_can_be_exchanged_and_renamed_again() {
+        let renamed = renamed(&[["get", "read"], ["set", "get"], ["read", "fetch"]]);
+        assert_eq!(renamed.meaning(b"get"), Meaning::Of("set"));
+        assert_eq!(renamed.meaning(b"fetch"), Meaning::Of("get"));
+        assert_eq!(renamed.meaning(b"read"), Meaning::Itself);
+        assert!(renamed.concerns_plain());
+    }
+
+    #[test]
+    fn no_rename_hides_another_command() {
+        let mut renamed = renamed(&[["flushall", "badger"]]);
+        assert!(renamed.add(&["get", "set"]).unwrap_err().contains("already exists"));
+        assert!(renamed.add(&["get", "badger"]).unwrap_err().contains("already exists"));
+        assert!(renamed.add(&["flushall", "x"]).unwrap_err().contains("No such command"));
+        assert!(renamed.add(&["nothing", "x"]).unwrap_err().contains("No such command"));
+    }
+}

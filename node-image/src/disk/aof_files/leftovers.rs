@@ -1,0 +1,92 @@
+//! What a crash leaves in the directory of the set, or who has switched the file off.
+//!
+//! ```text
+//!   never finished (temp-...)                     -> removed at start
+//!   numbered above the set: begun, never named    -> removed at start
+//!   of a set, but there is no manifest            -> kept under another name
+//!   a set that is older than the snapshot file    -> removed when that is written
+//! ```
+//!
+//! Bases are as large as the data: a volume with room for two of them has none for a third that
+//! nobody reads. But a set whose manifest was lost may be all that there is, so that nothing of it
+//! is ever overwritten. Not known here: what the files hold.
+
+use std::fs::{self, DirEntry};
+use std::io;
+
+use holdfast_store::aof::{FileKind, Manifest};
+
+use super::{AofError, AofNames, at, read};
+use crate::base::clock::unix_ms;
+use crate::base::durable;
+
+/// Removes what no start will read, now that the set has been read.
+pub(super) fn remove(names: &AofNames, manifest: &Manifest) {
+    let base = manifest.base.as_ref().map_or(0, |file| file.seq);
+    let increment = manifest.increments.last().map_or(0, |file| file.seq);
+    let is_left = |name: &str| match part_of_set(&names.stem, name) {
+        Some((FileKind::Increment, seq)) => seq > increment,
+        Some((_, seq)) => seq > base,
+        None => durable::abandoned(name).is_some(),
+    };
+    durable::clean(&names.path(""), is_left);
+}
+
+/// There is no manifest: whatever holds something and looks like a part of a set gets out of the
+/// way of the new one.
+pub(super) fn set_aside(names: &AofNames) -> Result<(), AofError> {
+    let directory = names.path("");
+    for entry in at(&directory, entries(names))? {
+        let name = entry.file_name();
+        let Some(name) = name.to_str().filter(|name| part_of_set(&names.stem, name).is_some())
+        else {
+            continue;
+        };
+        let path = entry.path();
+        if at(&path, entry.metadata())?.len() == 0 {
+            continue;
+        }
+        let kept = names.path(&format!("{name}.backup-{}", unix_ms()));
+        at(&path, durable::publish(&path, &kept))?;
+        tracing::warn!(
+            "There is no manifest of the append only file, but {}. It is kept as {}; when it is \
+             not needed, remove it",
+            path.display(),
+            kept.display()
+        );
+    }
+    Ok(())
+}
+
+/// Removes the set, condemned or not, since the snapshot file holds newer data. The manifest goes
+/// first: from then on a start finds the snapshot, whatever else is still there.
+pub fn retire(names: &AofNames) -> Result<(), AofError> {
+    for path in [names.manifest(), names.condemned()] {
+        // One that cannot be read names no files, and has to go all the same.
+        let set = read(path.clone()).ok().flatten().unwrap_or_default();
+        at(&path, durable::remove(&path))?;
+        for file in set.base.iter().chain(&set.increments).chain(&set.history) {
+            let path = names.path(&file.name);
+            at(&path, durable::remove(&path))?;
+        }
+    }
+    Ok(())
+}
+
+fn entries(names: &AofNames) -> io::Result<Vec<DirEntry>> {
+    match fs::read_dir(names.path("")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        found => found?.collect(),
+    }
+}
+
+/// Kind and number of a file that is called like one of the set.
+fn part_of_set(stem: &str, name: &str) -> Option<(FileKind, u64)> {
+    let (seq, form) = name.strip_prefix(stem)?.strip_prefix('.')?.split_once('.')?;
+    let kind = match form {
+        "incr.aof" => FileKind::Increment,
+        "base.rdb" | "base.aof" => FileKind::Base,
+        _ => return None,
+    };
+    Some((kind, seq.parse().ok()?))
+}

@@ -1,0 +1,129 @@
+//! Writes the effect log down as batches for the append-only file.
+//!
+//! A batch holds what a loop turn added to the log, byte for byte, so that the file is the log on
+//! disk: what replicas missed can be had back from it. What changes nothing is left out and its
+//! length noted. A batch never ends inside a transaction of the primary's stream: its first
+//! commands wait here until its EXEC has come.
+//! Not known here: the line before the batch (the disk thread writes it), files.
+
+use holdfast_store::aof::batch::{StreamNames, write_gap, write_own};
+use holdfast_store::aof::{Step, read_command, write_command};
+
+use crate::base::effect_log::{EffectLog, EntryKind, Mark as Entry};
+
+/// A part of the log on its way to the file.
+#[derive(Debug)]
+pub struct Batch {
+    /// Commands and notes.
+    pub bytes: Vec<u8>,
+    /// Offset of the log behind them.
+    pub end: u64,
+    /// Whose log it is.
+    pub names: StreamNames,
+    /// The node stops in an orderly way, and the log with it.
+    pub is_last: bool,
+    /// The time that is told before it, in Unix seconds.
+    pub time_s: Option<i64>,
+}
+
+/// What is written down and not handed over yet.
+#[derive(Debug, Default)]
+pub(crate) struct Scribe {
+    bytes: Vec<u8>,
+    /// Offset of the log up to which `bytes` tell.
+    at: u64,
+    /// The database that who reads the file has selected, when it is known.
+    db: Option<usize>,
+    /// The transaction that is being written selects databases by itself.
+    selected_inside: bool,
+    /// The last time that the file tells, in Unix seconds.
+    stamped_s: i64,
+    /// The next batch tells it.
+    time_s: Option<i64>,
+}
+
+impl Scribe {
+    /// A file begins at this offset of the log.
+    pub fn begin(&mut self, offset: u64) {
+        *self = Scribe { at: offset, ..Scribe::default() };
+    }
+
+    /// Writes an entry down. The file selects databases by itself where the log does not: a
+    /// replica's log has its primary's SELECTs, which may lie before the file begins.
+    pub fn write(&mut self, log: &EffectLog, entry: &Entry) {
+        if entry.range.end <= self.at {
+            return;
+        }
+        let mut raw = Vec::new();
+        log.copy(entry.range.clone(), &mut raw);
+        let is = |name: &[u8]| {
+            raw.get(4..4 + name.len()).is_some_and(|text| text.eq_ignore_ascii_case(name))
+        };
+        let selects = is(b"$6\r\nSELECT");
+        if entry.kind == EntryKind::Filler && !selects {
+            return;
+        }
+        if entry.range.start > self.at {
+            write_gap(&mut self.bytes, entry.range.start - self.at);
+        }
+        if !selects && self.db != Some(entry.db) {
+            write_own(&mut self.bytes);
+            write_command(&mut self.bytes, &["SELECT", &entry.db.to_string()]);
+            self.db = Some(entry.db);
+        }
+        self.bytes.extend_from_slice(&raw);
+        self.at = entry.range.end;
+        match entry.kind {
+            EntryKind::Select => self.db = Some(entry.db),
+            // Outside of a transaction it takes effect at once.
+            EntryKind::Filler => self.db = selected(&raw),
+            // After one that selects, nobody knows where the reader is.
+            _ if selects => self.selected_inside = true,
+            _ if self.selected_inside && is(b"$4\r\nEXEC") => {
+                self.selected_inside = false;
+                self.db = None;
+            }
+            _ => {}
+        }
+    }
+
+    /// `aof-timestamp-enabled`: a line with the time, at most one a second, by which the file
+    /// can be cut back to a moment (redis-check-aof --truncate-to-timestamp). It stands between
+    /// two batches, so that such a cut tears none.
+    pub fn stamp(&mut self, now_s: i64) {
+        if !self.bytes.is_empty() && self.stamped_s != now_s {
+            self.stamped_s = now_s;
+            self.time_s = Some(now_s);
+        }
+    }
+
+    /// What was written down, when there is something.
+    pub fn take(&mut self, names: StreamNames) -> Option<Batch> {
+        let bytes = std::mem::take(&mut self.bytes);
+        (!bytes.is_empty()).then_some(Batch {
+            bytes,
+            end: self.at,
+            names,
+            is_last: false,
+            time_s: self.time_s.take(),
+        })
+    }
+
+    /// The last batch of a log that ends at `end`; none when a transaction is half written.
+    pub fn finish(&mut self, names: StreamNames, end: u64) -> Option<Batch> {
+        if !self.bytes.is_empty() {
+            return None;
+        }
+        let mut bytes = Vec::new();
+        if end > self.at {
+            write_gap(&mut bytes, end - self.at);
+        }
+        self.at = end;
+        Some(Batch { bytes, end, names, is_last: true, time_s: None })
+    }
+}
+
+fn selected(raw: &[u8]) -> Option<usize> {
+    let Ok(Step::Command(args, _)) = read_command(raw) else { return None };
+    std::str::from_utf8(args.get(1)?).ok()?.parse().ok()
+}

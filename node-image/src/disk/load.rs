@@ -1,0 +1,472 @@
+//! Reads an append-only set (or a lone snapshot file) at start, slice by slice.
+//!
+//! ```text
+//!   base (snapshot or commands) -> increment -> increment -> ...
+//! ```
+//!
+//! Our own increments are rows of batches with checksums (`holdfast-store`'s `aof/batch.rs`); a
+//! batch is believed as a whole or not at all. Those of other servers are rows of commands.
+//!
+//! Only the very end may be torn: a last batch, a last command, or a MULTI without its EXEC, that a
+//! crash cut off. It is removed from the file and said, when `aof-load-truncated` allows it.
+//! Anything else that cannot be read is refused with file and offset, because what follows cannot
+//! be trusted. Not known here: what the commands do to the store.
+
+pub(crate) mod batches;
+mod error;
+pub(crate) mod read_ahead;
+
+use std::collections::VecDeque;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use holdfast_store::aof::batch::START;
+use holdfast_store::aof::{Manifest, Step, read_command};
+use holdfast_store::rdb::{Item, Reader};
+use holdfast_store::{Limits, Usage, Value};
+
+use super::aof_files::AofNames;
+use batches::{Chain, Found, Running};
+
+pub use batches::LogEnd;
+pub use error::LoadError;
+
+const PIECE_BYTES: usize = 256 << 10;
+
+/// What was read.
+#[derive(Debug, PartialEq)]
+pub enum Loaded {
+    /// A key of a snapshot.
+    Entry {
+        /// Number of its database.
+        db: u32,
+        /// Its name.
+        key: Vec<u8>,
+        /// Its value.
+        value: Value,
+        /// When it expires, in Unix milliseconds.
+        expires_at_ms: Option<u64>,
+        /// How it was used, if that was told.
+        usage: Option<Usage>,
+    },
+    /// A command of an increment.
+    Command(Vec<Vec<u8>>),
+    /// The part of the effect log that the commands before this were, and where it begins.
+    Log {
+        /// Its offset.
+        begin: u64,
+        /// Its bytes.
+        bytes: Vec<u8>,
+    },
+    /// A fact that the snapshot has about itself.
+    Aux(Vec<u8>, Vec<u8>),
+    /// The sources of the snapshot's libraries: given when it has been read to its end, so that
+    /// one that cannot be read leaves none of them.
+    Libraries(Vec<Vec<u8>>),
+}
+
+/// How far a step has come.
+#[derive(Debug)]
+pub enum Progress {
+    /// To something whole.
+    Loaded(Loaded),
+    /// Further into the files.
+    Reading,
+    /// To the end of the last file.
+    Done,
+}
+
+/// How to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoadOptions {
+    /// `aof-load-truncated`.
+    pub cut_torn_tail: bool,
+    /// The thresholds by which values are packed.
+    pub limits: Limits,
+}
+
+#[derive(Debug)]
+enum Form {
+    /// Not enough bytes yet to tell.
+    Unknown,
+    Snapshot(Box<Reader>),
+    Commands,
+}
+
+#[derive(Debug)]
+struct Open {
+    path: PathBuf,
+    file: File,
+    limits: Limits,
+    form: Form,
+    buffer: Vec<u8>,
+    at: usize,
+    /// Offset in the file of `buffer[at]`.
+    offset: u64,
+    /// Libraries of the snapshot.
+    libraries: Vec<Vec<u8>>,
+    /// Commands since MULTI, and the offset of MULTI.
+    unit: Option<(u64, Vec<Vec<Vec<u8>>>)>,
+    /// The batch that is being read.
+    batch: Option<Running>,
+    /// Offset behind the last one.
+    batches_end: u64,
+    ready: VecDeque<Loaded>,
+    /// Keys of a snapshot that held nothing.
+    empty_keys: u64,
+    ended: bool,
+    /// Nothing more is tried before the buffer has grown to this.
+    retry_at: usize,
+}
+
+/// A start's reading, see the module.
+#[derive(Debug)]
+pub struct Loader {
+    files: VecDeque<PathBuf>,
+    open: Option<Open>,
+    chain: Chain,
+    options: LoadOptions,
+    total_bytes: u64,
+    read_bytes: u64,
+}
+
+impl Loader {
+    /// Reads the files of a set.
+    pub fn of_set(names: &AofNames, manifest: &Manifest, options: LoadOptions) -> Self {
+        let files = manifest.base.iter().chain(&manifest.increments);
+        Self::of(files.map(|file| names.path(&file.name)).collect(), options)
+    }
+
+    /// Reads one snapshot file.
+    pub fn of_snapshot(path: PathBuf, limits: Limits) -> Self {
+        Self::of(VecDeque::from([path]), LoadOptions { cut_torn_tail: false, limits })
+    }
+
+    /// Reads these files in order.
+    pub fn of(files: VecDeque<PathBuf>, options: LoadOptions) -> Self {
+        let size = |path: &PathBuf| std::fs::metadata(path).map_or(0, |meta| meta.len());
+        let total_bytes = files.iter().map(size).sum();
+        let chain = Chain::default();
+        Self { files, open: None, chain, options, total_bytes, read_bytes: 0 }
+    }
+
+    /// Bytes read so far and bytes in all.
+    pub fn progress(&self) -> (u64, u64) {
+        (self.read_bytes, self.total_bytes)
+    }
+
+    /// The last file, once it is being read, and the offset behind what was given last.
+    pub fn place_in_last(&self) -> Option<(&Path, u64)> {
+        let open = self.open.as_ref().filter(|_| self.files.is_empty());
+        open.map(|open| (open.path.as_path(), open.offset))
+    }
+
+    /// Where the effect log ends of which the data is a part, when that is known.
+    pub fn log_end(&self) -> Option<LogEnd> {
+        self.chain.end()
+    }
+
+    /// The next thing, or `None` at the end of the last file.
+    pub fn load_next(&mut self) -> Result<Option<Loaded>, LoadError> {
+        loop {
+            match self.go_on()? {
+                Progress::Loaded(loaded) => return Ok(Some(loaded)),
+                Progress::Reading => {}
+                Progress::Done => return Ok(None),
+            }
+        }
+    }
+
+    /// The same in steps, each of which reads no more than a piece of a file.
+    pub fn go_on(&mut self) -> Result<Progress, LoadError> {
+        let Some(open) = &mut self.open else {
+            let Some(path) = self.files.pop_front() else { return Ok(Progress::Done) };
+            self.open = Some(Open::new(path, self.options.limits)?);
+            return Ok(Progress::Reading);
+        };
+        if let Some(loaded) = open.next(&mut self.chain)? {
+            return Ok(Progress::Loaded(loaded));
+        }
+        if open.ended {
+            let last = self.files.is_empty();
+            open.end(last && self.options.cut_torn_tail, &mut self.chain)?;
+            self.open = None;
+        } else {
+            self.read_bytes += open.read_more()?;
+        }
+        Ok(Progress::Reading)
+    }
+}
+
+impl Open {
+    fn new(path: PathBuf, limits: Limits) -> Result<Self, LoadError> {
+        let file = File::open(&path).map_err(|error| io_error(&path, error))?;
+        Ok(Self {
+            path,
+            file,
+            limits,
+            form: Form::Unknown,
+            empty_keys: 0,
+            buffer: Vec::new(),
+            at: 0,
+            offset: 0,
+            libraries: Vec::new(),
+            unit: None,
+            batch: None,
+            batches_end: 0,
+            ready: VecDeque::new(),
+            ended: false,
+            retry_at: 0,
+        })
+    }
+
+    fn read_more(&mut self) -> Result<u64, LoadError> {
+        let mut piece = vec![0; PIECE_BYTES];
+        let count = loop {
+            match self.file.read(&mut piece) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                result => break result.map_err(|error| io_error(&self.path, error))?,
+            }
+        };
+        let piece = piece.get(..count).unwrap_or_default();
+        if let Form::Snapshot(reader) = &mut self.form {
+            reader.feed(piece);
+        } else {
+            self.buffer.drain(..self.at);
+            self.retry_at = self.retry_at.saturating_sub(self.at);
+            self.at = 0;
+            self.buffer.extend_from_slice(piece);
+        }
+        if count == 0 {
+            self.ended = true;
+            self.retry_at = 0;
+        }
+        Ok(count as u64)
+    }
+
+    fn next(&mut self, chain: &mut Chain) -> Result<Option<Loaded>, LoadError> {
+        if let Some(loaded) = self.ready.pop_front() {
+            return Ok(Some(loaded));
+        }
+        if matches!(self.form, Form::Unknown) {
+            self.find_form();
+        }
+        match &mut self.form {
+            Form::Unknown => Ok(None),
+            Form::Commands => self.next_command(chain),
+            Form::Snapshot(_) => self.next_entry(chain),
+        }
+    }
+
+    fn find_form(&mut self) {
+        const LONGEST_MAGIC: usize = 6;
+        if self.buffer.len() < LONGEST_MAGIC && !self.ended {
+            return;
+        }
+        if self.buffer.starts_with(b"REDIS") || self.buffer.starts_with(b"VALKEY") {
+            let mut reader = Box::new(Reader::new(self.limits));
+            reader.feed(&std::mem::take(&mut self.buffer));
+            self.form = Form::Snapshot(reader);
+        } else {
+            self.form = Form::Commands;
+        }
+    }
+
+    fn next_entry(&mut self, chain: &mut Chain) -> Result<Option<Loaded>, LoadError> {
+        let Form::Snapshot(reader) = &mut self.form else { return Ok(None) };
+        loop {
+            let item = reader.next_item();
+            let item =
+                item.map_err(|error| LoadError::Snapshot { path: self.path.clone(), error })?;
+            match item {
+                Some(Item::Entry { db, key, value, expires_at_ms, usage }) => {
+                    return Ok(Some(Loaded::Entry { db, key, value, expires_at_ms, usage }));
+                }
+                Some(Item::Aux { key, value }) => {
+                    chain.on_aux(&key, &value);
+                    return Ok(Some(Loaded::Aux(key, value)));
+                }
+                Some(Item::Library(source)) => self.libraries.push(source),
+                Some(Item::Sizes { .. }) => {}
+                Some(Item::Empty { key }) => {
+                    tracing::info!("skipping empty key: {}", key.escape_ascii());
+                    self.empty_keys += 1;
+                }
+                // An old append-only file may go on with commands behind its snapshot.
+                Some(Item::End) => {
+                    chain.on_snapshot();
+                    if self.empty_keys > 0 {
+                        tracing::info!("Loaded, empty keys skipped: {}.", self.empty_keys);
+                    }
+                    self.offset = reader.offset();
+                    self.buffer = reader.leftover().to_vec();
+                    self.form = Form::Commands;
+                    if !self.libraries.is_empty() {
+                        let libraries = std::mem::take(&mut self.libraries);
+                        return Ok(Some(Loaded::Libraries(libraries)));
+                    }
+                    return self.next_command(chain);
+                }
+                None => return Ok(None),
+            }
+        }
+    }
+
+    fn next_command(&mut self, chain: &mut Chain) -> Result<Option<Loaded>, LoadError> {
+        while self.buffer.len() >= self.retry_at {
+            if let Some(batch) = self.batch.take_if(|batch| batch.until == self.offset) {
+                return self.end_batch(batch, chain).map(Some);
+            }
+            let rest = self.buffer.get(self.at..).unwrap_or_default();
+            if self.batch.is_none() && rest.starts_with(START) {
+                match self.begin_batch() {
+                    Ok(true) => continue,
+                    Ok(false) => return Ok(None),
+                    Err(problem) => return self.broken(problem, chain),
+                }
+            }
+            let step = read_command(rest).map_err(|problem| problem.to_string());
+            let step = match step.and_then(batches::believe(rest)) {
+                Ok(step) => step,
+                Err(problem) => return self.broken(&problem, chain),
+            };
+            let (args, bytes) = match step {
+                // A large command is not looked at again before its buffer has doubled.
+                Step::Incomplete => {
+                    self.retry_at = self.at + rest.len() * 2;
+                    return Ok(None);
+                }
+                Step::Annotation(bytes) => (None, bytes),
+                Step::Command(args, bytes) => (Some(args), bytes),
+            };
+            self.note_log(bytes, args.is_some(), chain);
+            let start = self.offset;
+            self.at += bytes;
+            self.offset += bytes as u64;
+            if let Some(args) = args
+                && let Some(loaded) = self.in_unit(args, start)
+            {
+                return Ok(Some(loaded));
+            }
+        }
+        Ok(None)
+    }
+
+    /// False when it is not here as a whole.
+    fn begin_batch(&mut self) -> Result<bool, &'static str> {
+        match batches::find(self.buffer.get(self.at..).unwrap_or_default()) {
+            Found::Batch(line, line_bytes) => {
+                self.at += line_bytes;
+                self.offset += line_bytes as u64;
+                let until = self.offset + line.bytes as u64;
+                let log = Vec::with_capacity(line.bytes);
+                self.batch = Some(Running { line, until, log, passed: 0, skips: false });
+                Ok(true)
+            }
+            Found::Needs(bytes) => {
+                self.retry_at = self.at + bytes;
+                Ok(false)
+            }
+            Found::Damaged(problem) => Err(problem),
+        }
+    }
+
+    /// What stands here cannot be read: the file ends behind its last batch, as if it had been torn
+    /// there, or it is damaged.
+    fn broken(&mut self, problem: &str, chain: &Chain) -> Result<Option<Loaded>, LoadError> {
+        if self.batch.is_some() || !batches::was_never_synced(&self.path, self.batches_end, chain) {
+            return Err(self.damaged(problem));
+        }
+        self.offset = self.batches_end;
+        self.unit = None;
+        self.ended = true;
+        Ok(None)
+    }
+
+    fn end_batch(&mut self, batch: Running, chain: &mut Chain) -> Result<Loaded, LoadError> {
+        if self.unit.is_some() {
+            return Err(self.damaged("a batch ends inside a transaction"));
+        }
+        let log_bytes = batch.passed.saturating_add(batch.log.len() as u64);
+        chain.on_batch(&batch.line, log_bytes).map_err(|problem| self.damaged(&problem))?;
+        self.batches_end = self.offset;
+        Ok(Loaded::Log { begin: batch.line.end - batch.log.len() as u64, bytes: batch.log })
+    }
+
+    /// Puts together what the log was of which the next `bytes` are a part.
+    fn note_log(&mut self, bytes: usize, is_command: bool, chain: &mut Chain) {
+        let raw = self.buffer.get(self.at..self.at + bytes).unwrap_or_default();
+        let Some(batch) = &mut self.batch else {
+            if is_command {
+                chain.on_stranger();
+            }
+            return;
+        };
+        batch.note(raw, is_command);
+    }
+
+    fn damaged(&self, problem: &str) -> LoadError {
+        let (path, offset) = (self.path.clone(), self.offset);
+        LoadError::Damaged { path, offset, problem: problem.to_owned() }
+    }
+
+    /// Keeps the commands of a transaction back until its EXEC was read.
+    fn in_unit(&mut self, args: Vec<Vec<u8>>, start: u64) -> Option<Loaded> {
+        let is = |name: &[u8]| args.first().is_some_and(|first| first.eq_ignore_ascii_case(name));
+        match &mut self.unit {
+            None if is(b"MULTI") => {
+                self.unit = Some((start, Vec::new()));
+                None
+            }
+            None => Some(Loaded::Command(args)),
+            Some(_) if is(b"DISCARD") => {
+                self.unit = None;
+                None
+            }
+            Some((_, commands)) if is(b"EXEC") => {
+                self.ready.extend(std::mem::take(commands).into_iter().map(Loaded::Command));
+                self.unit = None;
+                self.ready.pop_front()
+            }
+            Some((_, commands)) => {
+                commands.push(args);
+                None
+            }
+        }
+    }
+
+    fn end(&mut self, cut_torn_tail: bool, chain: &mut Chain) -> Result<(), LoadError> {
+        if let Form::Snapshot(reader) = &self.form {
+            let path = self.path.clone();
+            return reader.finish().map_err(|error| LoadError::Snapshot { path, error });
+        }
+        // Its checksum was right, so it is not torn.
+        if self.batch.is_some() {
+            return Err(self.damaged("a batch ends inside a command"));
+        }
+        let whole = self.unit.as_ref().map_or(self.offset, |(start, _)| *start);
+        let torn = self.buffer.len() > self.at || self.unit.is_some();
+        if !torn {
+            return Ok(());
+        }
+        if !cut_torn_tail {
+            return Err(LoadError::Truncated { path: self.path.clone(), offset: whole });
+        }
+        tracing::warn!(
+            "{} ends inside a command: it is cut at offset {whole}",
+            self.path.display()
+        );
+        chain.on_torn();
+        let file = OpenOptions::new().write(true).open(&self.path);
+        file.and_then(|file| file.set_len(whole).and_then(|()| file.sync_all()))
+            .map_err(|error| io_error(&self.path, error))
+    }
+}
+
+fn io_error(path: &Path, error: io::Error) -> LoadError {
+    LoadError::Io { path: path.to_owned(), error }
+}
+
+#[cfg(test)]
+mod tests;

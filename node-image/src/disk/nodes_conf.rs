@@ -1,0 +1,399 @@
+//! The keeper: the thread that makes nodes.conf durable, and nothing else.
+//!
+//! A vote or a claim waits for its text, so a text goes first into the journal beside the file,
+//! which takes one small write, and the file follows within a second:
+//!
+//!   bus ── Keep(9) ──> journal ── Persisted(9) ──> bus
+//!                         └──── at most once a second, in a thread of its own ──> nodes.conf
+//!
+//! A start takes the later of the two. The first text of a life goes into the file itself, as do
+//! those that a person asks for, that make the node another one, or that have no room. Appending
+//! and syncing of data is the disk thread's work, so that no vote waits for it. Not known here:
+//! what the text says.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::nodes_conf::{self, Choice};
+use holdfast_cluster::{Persist, Ticket};
+
+use super::journal::{self, Journal};
+use super::status::DiskStatus;
+use crate::base::durable;
+use crate::cluster_bus::ToBus;
+use crate::messages::Outbox;
+
+/// How long nodes.conf may lie behind its journal, and how often it is replaced at most.
+const FOLLOWS_AFTER: Duration = Duration::from_secs(1);
+/// Without anything to do, the thread looks up this often.
+const IDLE: Duration = Duration::from_mins(1);
+
+/// What the thread is told.
+pub enum ToKeeper {
+    /// Make this text durable; answered to the bus by `Persisted` or `PersistFailed`.
+    Keep(Persist),
+    /// Write nothing for so long: a slow disk, for tests (DEBUG MIGRATION-HOLD 4).
+    Rest(Duration),
+    /// The disk lost what it had been given: nothing that it says counts any more.
+    DiskFailed,
+    /// The process ends: bring nodes.conf up to date, and answer. Later texts go there directly.
+    Settle {
+        /// Hears when it is done, however it went: the journal has the text as well.
+        done: Sender<()>,
+    },
+}
+
+/// The text with which a node of this nodes.conf goes on; none for a new node.
+///
+/// # Errors
+/// One of the files is there and cannot be read, or the journal cannot be understood.
+pub fn read(nodes_conf: &Path) -> io::Result<Option<String>> {
+    let path = journal::path_of(nodes_conf);
+    let file = match std::fs::read_to_string(nodes_conf) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // Whoever removes the file wants another node.
+            durable::remove(&path)?;
+            return Ok(None);
+        }
+        result => result?,
+    };
+    let Some(text) = journal::read(&path)? else { return Ok(Some(file)) };
+    let choice = nodes_conf::choose(&text, &file)
+        .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+    match choice {
+        Choice::Journal => return Ok(Some(text)),
+        Choice::File => {}
+        Choice::FileAlone => durable::remove(&path)?,
+    }
+    Ok(Some(file))
+}
+
+/// Starts the thread.
+pub fn start(
+    nodes_conf: PathBuf,
+    mailbox: Receiver<ToKeeper>,
+    bus: Outbox<ToBus>,
+) -> io::Result<()> {
+    start_with(nodes_conf, mailbox, bus, Arc::default())
+}
+
+/// The same, with the status that its faults are reported to.
+pub(super) fn start_with(
+    nodes_conf: PathBuf,
+    mailbox: Receiver<ToKeeper>,
+    bus: Outbox<ToBus>,
+    status: Arc<DiskStatus>,
+) -> io::Result<()> {
+    let keeper = Keeper {
+        path: nodes_conf,
+        bus,
+        status,
+        journal: None,
+        creating: None,
+        behind: None,
+        following: None,
+        followed_at: Instant::now(),
+        disk_failed: false,
+        settled: false,
+    };
+    let run = move || keeper.run(&mailbox);
+    std::thread::Builder::new().name("nodes.conf".into()).spawn(run).map(drop)
+}
+
+struct Keeper {
+    path: PathBuf,
+    bus: Outbox<ToBus>,
+    status: Arc<DiskStatus>,
+    journal: Option<Journal>,
+    creating: Option<JoinHandle<io::Result<Journal>>>,
+    /// The newest text that is in the journal only.
+    behind: Option<String>,
+    /// The thread that brings nodes.conf up to date, and the text that it writes.
+    following: Option<(JoinHandle<io::Result<()>>, String)>,
+    followed_at: Instant,
+    disk_failed: bool,
+    settled: bool,
+}
+
+impl Keeper {
+    fn run(mut self, mailbox: &Receiver<ToKeeper>) {
+        loop {
+            match mailbox.recv_timeout(self.patience()) {
+                Ok(ToKeeper::Keep(persist)) => self.keep(&persist),
+                Ok(ToKeeper::Rest(duration)) => std::thread::sleep(duration),
+                Ok(ToKeeper::DiskFailed) => self.disk_failed = true,
+                Ok(ToKeeper::Settle { done }) => {
+                    self.settle();
+                    // The one who asked may have given up waiting.
+                    let _ = done.send(());
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            self.follow();
+        }
+    }
+
+    fn patience(&self) -> Duration {
+        match (&self.following, &self.behind) {
+            (None, None) => IDLE,
+            (None, Some(_)) => FOLLOWS_AFTER.saturating_sub(self.followed_at.elapsed()),
+            (Some(_), _) => FOLLOWS_AFTER,
+        }
+    }
+
+    fn keep(&mut self, persist: &Persist) {
+        let Persist { ticket, text, whole } = persist;
+        self.adopt_journal();
+        let journal = self.journal.as_mut().filter(|journal| !whole && journal.fits(text.len()));
+        match journal.map(|journal| journal.write(ticket.0, text)) {
+            Some(Ok(())) => {
+                self.behind = Some(text.clone());
+                self.answer(*ticket, Ok(()));
+                return;
+            }
+            // The file may still take it.
+            Some(Err(error)) => {
+                tracing::warn!("Failed to write the journal of {}: {error}.", self.path.display());
+            }
+            None => {}
+        }
+        let replaced = self.replace(text);
+        let is_there = replaced.is_ok();
+        self.answer(*ticket, replaced);
+        if is_there {
+            self.make_journal(text.len());
+        }
+    }
+
+    fn answer(&self, ticket: Ticket, kept: io::Result<()>) {
+        let is_durable = kept.is_ok() && !self.disk_failed;
+        let error =
+            kept.err().map(|error| format!("failed to write {}: {error}", self.path.display()));
+        if let Some(error) = &error {
+            tracing::error!("{error}");
+        }
+        self.status.set_nodes_conf(error);
+        self.bus.send(if is_durable {
+            ToBus::Persisted { ticket }
+        } else {
+            ToBus::PersistFailed { ticket }
+        });
+    }
+
+    /// Makes nodes.conf itself hold the text.
+    fn replace(&mut self, text: &str) -> io::Result<()> {
+        // An older text may be on its way there and must not come last.
+        self.finish_following();
+        durable::replace(&self.path, text.as_bytes())?;
+        self.behind = None;
+        Ok(())
+    }
+
+    /// Has a blank journal made for the texts to come, beside the work. Until then each goes into
+    /// the file, which has the newest now: what an old journal says is not needed any more.
+    fn make_journal(&mut self, text_len: usize) {
+        self.journal = None;
+        if self.creating.is_none() && !self.settled {
+            let path = journal::path_of(&self.path);
+            self.creating = beside("journal", move || Journal::create(&path, text_len));
+        }
+    }
+
+    fn adopt_journal(&mut self) {
+        if let Some(created) = self.creating.take_if(|creating| creating.is_finished()) {
+            match join(created) {
+                Ok(journal) => self.journal = Some(journal),
+                Err(error) => tracing::warn!("Failed to make the journal of nodes.conf: {error}."),
+            }
+        }
+    }
+
+    /// Has nodes.conf brought up to date, when it is time.
+    fn follow(&mut self) {
+        if self.following.as_ref().is_some_and(|(thread, _)| thread.is_finished()) {
+            self.finish_following();
+        }
+        let due = self.followed_at.elapsed() >= FOLLOWS_AFTER;
+        if self.following.is_some() || !due {
+            return;
+        }
+        let Some(text) = self.behind.take() else { return };
+        self.followed_at = Instant::now();
+        let (path, bytes) = (self.path.clone(), text.clone());
+        match beside("nodes.conf file", move || durable::replace(&path, bytes.as_bytes())) {
+            Some(thread) => self.following = Some((thread, text)),
+            None => self.behind = Some(text),
+        }
+    }
+
+    fn finish_following(&mut self) {
+        let Some((thread, text)) = self.following.take() else { return };
+        if let Err(error) = join(thread) {
+            tracing::warn!("Failed to write {}: {error}.", self.path.display());
+            // The journal has it meanwhile.
+            self.behind.get_or_insert(text);
+        }
+    }
+
+    fn settle(&mut self) {
+        self.settled = true;
+        self.journal = None;
+        self.creating = None;
+        self.finish_following();
+        if let Some(text) = self.behind.take()
+            && let Err(error) = self.replace(&text)
+        {
+            tracing::warn!("Failed to write {}: {error}.", self.path.display());
+        }
+    }
+}
+
+/// Does something in a thread of its own; none when there is no thread to be had.
+fn beside<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Option<JoinHandle<io::Result<T>>> {
+    let started = std::thread::Builder::new().name(name.to_owned()).spawn(work);
+    started.inspect_err(|error| tracing::warn!("Failed to start a thread: {error}.")).ok()
+}
+
+fn join<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
+    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread ended early")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use super::*;
+    use crate::messages::mailbox;
+
+    struct World {
+        dir: tempfile::TempDir,
+        keeper: Outbox<ToKeeper>,
+        answers: Receiver<ToBus>,
+    }
+
+    impl World {
+        fn new() -> Self {
+            let dir = tempfile::tempdir().unwrap();
+            let (keeper, inbox) = mailbox(None);
+            let (bus, answers) = mailbox(None);
+            start(dir.path().join("nodes.conf"), inbox, bus).unwrap();
+            Self { dir, keeper, answers }
+        }
+
+        fn path(&self) -> PathBuf {
+            self.dir.path().join("nodes.conf")
+        }
+
+        /// Keeps a text; true when it counts as durable.
+        fn keep(&self, edition: u64, whole: bool) -> bool {
+            let persist = Persist { ticket: Ticket(edition), text: text(edition), whole };
+            self.keeper.send(ToKeeper::Keep(persist));
+            match self.answers.recv_timeout(Duration::from_secs(20)).unwrap() {
+                ToBus::Persisted { ticket } => ticket == Ticket(edition),
+                _ => false,
+            }
+        }
+
+        fn file(&self) -> String {
+            std::fs::read_to_string(self.path()).unwrap()
+        }
+
+        fn wait(&self, what: &str, is_so: impl Fn() -> bool) {
+            let began = Instant::now();
+            while !is_so() {
+                assert!(began.elapsed() < Duration::from_secs(20), "{what}");
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        }
+
+        /// Keeps texts until the journal, which is made after the first one, has the last of them;
+        /// gives its number.
+        fn with_journal() -> (Self, u64) {
+            let world = Self::new();
+            for edition in 1..1000 {
+                assert!(world.keep(edition, false));
+                if world.file() != text(edition) {
+                    return (world, edition);
+                }
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            panic!("no journal is used");
+        }
+    }
+
+    fn text(edition: u64) -> String {
+        let id = "a".repeat(40);
+        let me = format!("{id} 127.0.0.1:1@2,, myself,master - 0 0 0 connected");
+        format!("{me}\nvars currentEpoch 1 lastVoteEpoch 0 edition {edition}\n")
+    }
+
+    #[test]
+    fn a_text_counts_before_the_file_has_it_and_a_start_finds_it() {
+        let (world, first) = World::with_journal();
+        let last = first + 200;
+        for edition in first + 1..=last {
+            assert!(world.keep(edition, false));
+            // A crash at this moment.
+            assert_eq!(read(&world.path()).unwrap(), Some(text(edition)));
+        }
+        world.wait("the file follows", || world.file() == text(last));
+    }
+
+    #[test]
+    fn who_asks_for_the_file_itself_gets_it_and_so_does_who_ends() {
+        let (world, last) = World::with_journal();
+        assert!(world.keep(last + 1, true));
+        assert_eq!(world.file(), text(last + 1));
+        assert!(world.keep(last + 2, false) && world.keep(last + 3, false));
+        let (done, settled) = channel();
+        world.keeper.send(ToKeeper::Settle { done });
+        settled.recv_timeout(Duration::from_secs(20)).unwrap();
+        assert_eq!(world.file(), text(last + 3));
+        assert!(world.keep(last + 4, false));
+        assert_eq!(world.file(), text(last + 4));
+    }
+
+    #[test]
+    fn what_a_person_put_there_or_removed_is_what_counts() {
+        for removes in [false, true] {
+            let (world, _) = World::with_journal();
+            let by_hand = text(1).replace(" edition 1", "");
+            if removes {
+                std::fs::remove_file(world.path()).unwrap();
+                assert_eq!(read(&world.path()).unwrap(), None);
+            } else {
+                std::fs::write(world.path(), &by_hand).unwrap();
+                assert_eq!(read(&world.path()).unwrap(), Some(by_hand));
+            }
+            // The first text of the next life, which counts from the beginning, and a crash.
+            std::fs::write(world.path(), text(1)).unwrap();
+            assert_eq!(read(&world.path()).unwrap(), Some(text(1)), "the journal went as well");
+        }
+    }
+
+    #[test]
+    fn nothing_counts_on_a_disk_that_has_failed_or_without_a_directory() {
+        let (world, last) = World::with_journal();
+        world.keeper.send(ToKeeper::DiskFailed);
+        assert!(!world.keep(last + 1, false));
+        let (lost, last) = World::with_journal();
+        std::fs::remove_dir_all(lost.dir.path()).unwrap();
+        assert!(!lost.keep(last + 1, false));
+    }
+
+    #[test]
+    fn without_its_journal_it_writes_the_file() {
+        let (world, last) = World::with_journal();
+        std::fs::remove_file(journal::path_of(&world.path())).unwrap();
+        assert!(world.keep(last + 1, false));
+        assert_eq!(world.file(), text(last + 1));
+    }
+}

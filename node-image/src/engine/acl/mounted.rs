@@ -1,0 +1,445 @@
+//! Passwords, users and the configuration from mounted files, which change while the node runs.
+//!
+//! Kubernetes brings a changed Secret into each pod in its own time, up to two minutes apart. So
+//! that nobody is refused meanwhile, a new password is accepted at once, shown to other nodes after
+//! half of `password-file-grace`, and the former one is dropped at its end:
+//!
+//! ```text
+//!   the change is seen           half                          end
+//!   | accepts both, shows the former | accepts both, shows the new | accepts and shows the new
+//! ```
+//! A grace that is set to 0 ends all this at once: for a password that others have got hold of.
+//!
+//! A process that starts meanwhile knows the new one alone, and others may know only the former.
+//! A node that is refused shows the *peers' password* then, which is made from the control port's.
+//!
+//! A line break at the end of `requirepass-file` is not part of the password, but an application
+//! that reads the same Secret sends it. The file's exact content is therefore an alias, accepted
+//! for as long as the password itself is.
+//!
+//! Users from `users-file` are replaced one by one: who stays keeps its connections, who is gone
+//! loses them, and a line that makes no sense leaves its user as it was.
+//! Not known here: how Kubernetes mounts files, and what rules mean.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_wire::state::revision_of;
+use ring::hmac;
+
+use super::file::parse;
+use super::user::{hash, hex, same_without_telling};
+use super::{DEFAULT, User, begins_with_all_channels, put, remove};
+use crate::config::file::{from_args, read_secret, without_line_break};
+use crate::config::{Config, Name, table};
+use crate::engine::config_reload;
+use crate::engine::core::Core;
+use crate::messages::shared::Shared;
+use crate::messages::{Outbox, ToCore};
+
+/// How often the files are looked at.
+const LOOK_PERIOD: Duration = Duration::from_secs(1);
+
+/// So often the peers' password changes: a stranger at a former primary's address is shown it too.
+const PEER_PERIOD_MS: i64 = 120_000;
+
+/// What a file says now.
+#[derive(Debug)]
+pub enum Change {
+    /// `requirepass-file`, with its trailing line break.
+    Accepted(String),
+    /// `masterauth-file`.
+    Shown(String),
+    /// `control-password-file`, from which the peers' password is made.
+    Control(String),
+    /// `users-file`.
+    Users(String),
+    /// The configuration file: what it names as its revision, and what it says.
+    Config(String, Box<Config>),
+}
+
+/// What others may know of a file that is followed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct FileReport {
+    /// What it names as its revision; empty when it does not.
+    pub revision: String,
+    /// What of it could not be taken over; empty when all was.
+    pub fault: String,
+}
+
+/// What of a change is still to be done.
+#[derive(Debug, Default)]
+pub struct Mounted {
+    /// Former passwords of the default user, and since when each is.
+    former: Vec<(String, i64)>,
+    /// The password that other nodes will be shown, and since when it is known.
+    next: Option<(String, i64)>,
+    /// Users that the file has made.
+    users: BTreeSet<Vec<u8>>,
+    /// By the hash of a password file's exact content, the hash of the password in it.
+    aliases: BTreeMap<String, String>,
+}
+
+impl Mounted {
+    /// Somebody has set the default user's password: what was good before is not any more.
+    pub(super) fn forget_former(&mut self) {
+        self.former.clear();
+    }
+
+    /// A user as it shall be written down: without what is only good for some time.
+    pub(super) fn lasting(&self, user: &User) -> User {
+        let mut user = user.clone();
+        if user.name == DEFAULT {
+            for (password, _) in &self.former {
+                let _ = user.apply(format!("<{password}").as_bytes(), false);
+            }
+        }
+        user
+    }
+
+    /// The hash of the password for which the one with this hash stands in.
+    pub(super) fn aliased(&self, name: &[u8], hash: &str) -> Option<&str> {
+        let mut aliases = self.aliases.iter().filter(|_| name == DEFAULT);
+        let found =
+            aliases.find(|(alias, _)| same_without_telling(alias.as_bytes(), hash.as_bytes()));
+        found.map(|(_, password)| password.as_str())
+    }
+
+    /// Whether a user comes from `users-file`.
+    pub(super) fn has_made(&self, name: &[u8]) -> bool {
+        self.users.contains(name)
+    }
+}
+
+/// The peers' password at this time of day; `None` where the node has no secret to make it from.
+pub fn peer_password(config: &Config, now_ms: i64) -> Option<String> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, config.peer_secret.as_ref()?.as_bytes());
+    Some(hex(hmac::sign(&key, format!("peer {}", now_ms / PEER_PERIOD_MS).as_bytes()).as_ref()))
+}
+
+/// The default user, for a node that names it and shows the peers' password. That of the period
+/// before and after is good too, since clocks differ.
+pub fn authenticate_peer(core: &Core, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
+    let times_ms = [-1, 0, 1].map(|periods| core.now_ms + periods * PEER_PERIOD_MS);
+    let mut good = times_ms.into_iter().filter_map(|at_ms| peer_password(&core.config, at_ms));
+    let is_right = good.any(|good| same_without_telling(good.as_bytes(), password));
+    let default = core.acl.default_user();
+    (is_right && name == DEFAULT && default.enabled).then(|| Arc::clone(default))
+}
+
+/// The content of `requirepass-file` from which `requirepass` was read.
+fn exact_password(config: &Config) -> String {
+    let password = config.text(Name::Requirepass);
+    let exact = std::fs::read_to_string(config.text(Name::RequirepassFile)).ok();
+    exact.filter(|exact| without_line_break(exact) == password).unwrap_or_else(|| password.into())
+}
+
+/// Makes a file's exact content an alias of the password in it, and forgets the aliases of
+/// passwords that are no longer accepted.
+fn add_alias(core: &mut Core, exact: &str) {
+    let default = Arc::clone(core.acl.default_user());
+    let aliases = &mut core.acl.mounted.aliases;
+    aliases.retain(|_, password| default.lets_in(password));
+    let password = without_line_break(exact);
+    if password != exact && !password.is_empty() {
+        aliases.insert(hash(exact.as_bytes()), hash(password.as_bytes()));
+    }
+}
+
+/// Reads `users-file`, and the exact form of the default user's password, when the node starts.
+pub fn load_at_start(core: &mut Core) -> std::io::Result<()> {
+    add_alias(core, &exact_password(&core.config));
+    let path = core.config.text(Name::UsersFile);
+    if !path.is_empty() {
+        match std::fs::read_to_string(path) {
+            Ok(text) => take_users(core, &text),
+            // Where Kubernetes mounts it, it may come with the first user.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Watches the files until the process ends; nothing without any. `args` are the command line,
+/// which outweighs the configuration file.
+pub fn start(
+    shared: &Arc<Shared>,
+    to_core: Outbox<ToCore>,
+    args: Vec<String>,
+) -> std::io::Result<()> {
+    let config = shared.config.load_full();
+    let known = |name| Some(config.text(name).to_owned());
+    let file = |name, read: Reading, text| Watched {
+        path: PathBuf::from(config.text(name)),
+        load: read_secret,
+        read,
+        text,
+        told: String::new(),
+    };
+    let accepted =
+        file(Name::RequirepassFile, plain(Change::Accepted), Some(exact_password(&config)));
+    let mut watched = vec![
+        Watched { load: |path| std::fs::read_to_string(path), ..accepted },
+        file(Name::MasterauthFile, plain(Change::Shown), known(Name::Masterauth)),
+        // It was read a moment ago; to read it once more changes nothing.
+        file(Name::UsersFile, plain(Change::Users), None),
+    ];
+    if let Some(secret) = config.peer_secret.clone() {
+        watched.push(file(Name::ControlPasswordFile, plain(Change::Control), Some(secret)));
+    }
+    if let Some(path) = config.path.clone().filter(|_| config.yes(Name::FollowConfigFile)) {
+        let read = whole_config(args);
+        watched.push(Watched { path, load: read_secret, read, text: None, told: String::new() });
+    }
+    watched.retain(|file| !file.path.as_os_str().is_empty());
+    if watched.is_empty() {
+        return Ok(());
+    }
+    let watch = move || {
+        loop {
+            std::thread::sleep(LOOK_PERIOD);
+            watched.iter_mut().filter_map(Watched::look).for_each(|change| {
+                to_core.send(ToCore::Mounted(change));
+            });
+        }
+    };
+    std::thread::Builder::new().name("passwords".into()).spawn(watch).map(drop)
+}
+
+/// From a file's text to what has changed; the error is told and nothing changes.
+type Reading = Box<dyn FnMut(&str) -> Result<Change, String> + Send>;
+
+fn plain(change: fn(String) -> Change) -> Reading {
+    Box::new(move |text| Ok(change(text.to_owned())))
+}
+
+/// Reads the whole configuration anew.
+fn whole_config(args: Vec<String>) -> Reading {
+    Box::new(move |text| {
+        let config = from_args(&args).map_err(|error| error.to_string())?;
+        Ok(Change::Config(revision_of(text).to_owned(), Box::new(config)))
+    })
+}
+
+struct Watched {
+    path: PathBuf,
+    load: fn(&Path) -> std::io::Result<String>,
+    read: Reading,
+    text: Option<String>,
+    /// The trouble that was told last.
+    told: String,
+}
+
+impl Watched {
+    fn look(&mut self) -> Option<Change> {
+        match (self.load)(&self.path) {
+            Ok(text) if self.text.as_ref() == Some(&text) => None,
+            Ok(text) => {
+                match (self.read)(&text) {
+                    Ok(change) => {
+                        self.text = Some(text);
+                        self.told.clear();
+                        Some(change)
+                    }
+                    // Another file that it names may not be there yet: it is read again.
+                    Err(trouble) => self.tell(trouble),
+                }
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound && self.text.is_none() => None,
+            Err(error) => self.tell(error.to_string()),
+        }
+    }
+
+    /// Each trouble is told once.
+    fn tell(&mut self, trouble: String) -> Option<Change> {
+        if trouble != self.told {
+            let path = self.path.display();
+            tracing::warn!("Failed to read {path}: {trouble}. What it said stays in force.");
+            self.told = trouble;
+        }
+        None
+    }
+}
+
+/// A file has changed.
+pub fn on_change(core: &mut Core, change: Change) {
+    let now_ms = core.now_ms;
+    match change {
+        Change::Accepted(exact) => {
+            add_alias(core, &exact);
+            let password = without_line_break(&exact).to_owned();
+            let former = core.config.text(Name::Requirepass).to_owned();
+            if former == password {
+                return;
+            }
+            if password.is_empty() {
+                // Whoever wants no password says so; a Secret that is empty is a mistake.
+                tracing::warn!("`requirepass-file` is empty now: the password stays as it was.");
+                return;
+            }
+            // What somebody has taken away must not come back.
+            let default = Arc::clone(core.acl.default_user());
+            let is_good = |password: &str| default.lets_in(&hash(password.as_bytes()));
+            core.acl.mounted.former.retain(|(kept, _)| is_good(kept));
+            let was_good = !former.is_empty() && is_good(&former);
+            configure(core, "requirepass", &password);
+            let grace_s = core.config.int(Name::PasswordFileGrace);
+            tracing::info!(
+                "The default user has a new password; the former one is good for {grace_s} s more."
+            );
+            let mounted = &mut core.acl.mounted;
+            mounted.former.retain(|(kept, _)| *kept != password);
+            // Who could come without a password has to bring one from now on.
+            if was_good {
+                mounted.former.push((former, now_ms));
+            }
+            let rules: Vec<String> =
+                mounted.former.iter().map(|(kept, _)| format!(">{kept}")).collect();
+            change_default(core, &rules);
+        }
+        Change::Shown(password) if core.config.text(Name::Masterauth).is_empty() => {
+            configure(core, "masterauth", &password);
+        }
+        Change::Shown(password) => {
+            core.acl.mounted.next = Some((password, now_ms));
+        }
+        Change::Control(password) => {
+            let mut config = Config::clone(&core.config);
+            config.peer_secret = Some(password).filter(|password| !password.is_empty());
+            core.set_config(config);
+        }
+        Change::Users(text) => take_users(core, &text),
+        Change::Config(revision, config) => config_reload::on_change(core, revision, config),
+    }
+}
+
+/// Does what is due by time.
+pub fn cron(core: &mut Core) {
+    let (now_ms, grace_ms) = (core.now_ms, core.config.int(Name::PasswordFileGrace) * 1000);
+    let mounted = &mut core.acl.mounted;
+    let next = mounted.next.take_if(|(_, since_ms)| now_ms - *since_ms >= grace_ms / 2);
+    if let Some((password, _)) = next {
+        configure(core, "masterauth", &password);
+        tracing::info!("Other nodes are shown the new password from now on.");
+    }
+    let mounted = &mut core.acl.mounted;
+    let over: Vec<String> = mounted
+        .former
+        .extract_if(.., |(_, since_ms)| now_ms - *since_ms >= grace_ms)
+        .map(|(password, _)| format!("<{password}"))
+        .collect();
+    if !over.is_empty() {
+        change_default(core, &over);
+        tracing::info!("The default user's former password is not accepted any more.");
+    }
+}
+
+fn configure(core: &mut Core, directive: &str, value: &str) {
+    let mut config = Config::clone(&core.config);
+    let Some(directive) = table::find(directive) else { return };
+    match config.set(directive, &[value]) {
+        Ok(()) => core.set_config(config),
+        Err(error) => tracing::warn!("Failed to take over {}: {error}.", directive.name),
+    }
+}
+
+/// A rule that does not apply, such as taking away what somebody has taken already, is no matter.
+fn change_default(core: &mut Core, rules: &[String]) {
+    let mut user = User::clone(core.acl.default_user());
+    for rule in rules {
+        let _ = user.apply(rule.as_bytes(), false);
+    }
+    put(core, user);
+}
+
+fn take_users(core: &mut Core, text: &str) {
+    let path = core.config.text(Name::UsersFile).to_owned();
+    let channels = begins_with_all_channels(&core.config);
+    let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
+    let lines = if first.starts_with('#') { rest } else { text };
+    let (mut users, faults) = parse(lines.as_bytes(), Path::new(&path), channels);
+    if !faults.is_empty() {
+        tracing::warn!("{faults} Users of these lines stay as they were.");
+    }
+    if users.remove(DEFAULT).is_some() {
+        tracing::warn!("{path}: the default user is not described here but by `requirepass`.");
+    }
+    let named: BTreeSet<Vec<u8>> = names(lines);
+    let former = std::mem::replace(&mut core.acl.mounted.users, named.clone());
+    let report = FileReport { revision: revision_of(first).to_owned(), fault: faults };
+    core.shared.users.store(Arc::new(report));
+    for name in former.difference(&named).filter(|name| *name != DEFAULT) {
+        remove(core, name);
+    }
+    let changed: Vec<User> = users
+        .into_values()
+        .filter(|user| core.acl.find(&user.name).is_none_or(|old| **old != *user))
+        .collect();
+    for user in changed {
+        put(core, user);
+    }
+}
+
+/// The names in a file of users, also of those whose lines make no sense.
+fn names(text: &str) -> BTreeSet<Vec<u8>> {
+    let words = text.lines().filter_map(|line| line.split_ascii_whitespace().nth(1));
+    words.map(|name| name.as_bytes().to_vec()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::core::tests::{NOW_MS, core};
+
+    #[test]
+    fn a_trailing_line_break_is_accepted_for_as_long_as_its_password() {
+        let mut core = core();
+        let accepted = |core: &Core| {
+            let all = ["a", "a\n", "a\r\n", "b", "b\n", "b\r\n"].into_iter();
+            all.filter(|one| core.acl.authenticate(DEFAULT, one.as_bytes()).is_some())
+                .collect::<Vec<_>>()
+        };
+        let rotate = |core: &mut Core, exact: &str| {
+            on_change(core, Change::Accepted(exact.to_owned()));
+            let during = accepted(core);
+            core.now_ms += core.config.int(Name::PasswordFileGrace) * 1000;
+            cron(core);
+            [during, accepted(core)]
+        };
+        assert_eq!(rotate(&mut core, "a\n"), [["a", "a\n"]; 2]);
+        assert_eq!(core.config.text(Name::Requirepass), "a");
+        let [during, after] = rotate(&mut core, "b\r\n");
+        assert_eq!((during, after), (vec!["a", "a\n", "b", "b\r\n"], vec!["b", "b\r\n"]));
+        assert_eq!(rotate(&mut core, "a")[1], ["a"]);
+        assert_eq!(rotate(&mut core, "a\r\n")[1], ["a", "a\r\n"]);
+        assert_eq!(rotate(&mut core, "\n")[1], ["a", "a\r\n"]);
+        let (admin, _socket) = crate::engine::core::tests::connect(&mut core);
+        crate::engine::core::tests::say(&mut core, admin, &["AUTH", "a\r\n"]);
+        crate::engine::core::tests::say(
+            &mut core,
+            admin,
+            &["ACL", "SETUSER", "default", "<a", ">b"],
+        );
+        assert_eq!(accepted(&core), ["b"]);
+    }
+
+    #[test]
+    fn the_peers_password_is_good_for_some_minutes_and_for_the_default_user_alone() {
+        let mut core = core();
+        assert_eq!(peer_password(&core.config, NOW_MS), None);
+        let mut config = Config::clone(&core.config);
+        config.peer_secret = Some("secret".to_owned());
+        core.set_config(config);
+        let lets_in = |name: &[u8], made_ms| {
+            let password = peer_password(&core.config, made_ms).unwrap();
+            authenticate_peer(&core, name, password.as_bytes()).is_some()
+        };
+        let by_age = [-2, -1, 0, 1, 2].map(|age| lets_in(DEFAULT, NOW_MS - age * PEER_PERIOD_MS));
+        assert_eq!(by_age, [false, true, true, true, false]);
+        assert!(!lets_in(b"other", NOW_MS));
+    }
+}

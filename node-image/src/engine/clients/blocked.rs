@@ -1,0 +1,233 @@
+//! Clients that wait for keys, in the order in which they came.
+//!
+//! For each key a queue; a client that waits for several keys stands in several queues. A queue is
+//! divided into lanes (`demand.rs`), so that a write costs the waiters that it serves and one more
+//! for each lane, however many there are. Joining and leaving cost O(log N) for each key.
+//!
+//! A touched key that somebody waits for is remembered until the unit of work is over, then the
+//! core runs waiting commands again, the oldest first. Not known here: what the commands do.
+
+mod demand;
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::ops::Bound;
+
+use holdfast_store::stream::StreamId;
+
+use super::{Blocked, ClientId};
+
+pub(crate) use demand::Lane;
+
+type Key = (usize, Vec<u8>);
+
+/// The waiters of one key.
+#[derive(Debug)]
+struct Queue {
+    number: u64,
+    len: usize,
+    /// The key is in `touched`.
+    is_touched: bool,
+}
+
+/// Where a client stands for one of its keys. The fields are in sort order.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    queue: u64,
+    lane: Lane,
+    /// Only for [`Lane::Stream`].
+    reads_after: StreamId,
+    arrival: u64,
+}
+
+/// Who waits for what.
+#[derive(Debug, Default)]
+pub struct BlockedClients {
+    queues: HashMap<Key, Queue>,
+    /// All queues in one map: most keys have a single waiter.
+    waiters: BTreeMap<Position, ClientId>,
+    /// For each client, in the order of its keys.
+    positions: HashMap<ClientId, Vec<Position>>,
+    touched: VecDeque<Key>,
+    deadlines: BTreeSet<(i64, ClientId)>,
+    /// Numbers arrivals and queues.
+    counter: u64,
+}
+
+impl BlockedClients {
+    /// Number of clients that wait.
+    pub fn len(&self) -> usize {
+        self.positions.len()
+    }
+
+    /// True when nobody waits.
+    pub fn is_empty(&self) -> bool {
+        self.positions.is_empty()
+    }
+
+    /// The client waits for these lists of a database.
+    pub fn add(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
+        self.insert(id, db, keys, deadline_ms, |_| (Lane::List, StreamId::MIN));
+    }
+
+    /// The client waits for what this command needs.
+    pub fn add_command(&mut self, id: ClientId, blocked: &Blocked) {
+        let (lane, block) = (Lane::of(blocked), &blocked.block);
+        self.insert(id, blocked.db, &block.keys, block.deadline_ms, |index| {
+            let after = (lane == Lane::Stream).then(|| demand::read_position(blocked, index));
+            (lane.clone(), after.flatten().unwrap_or_default())
+        });
+    }
+
+    fn insert(
+        &mut self,
+        id: ClientId,
+        db: usize,
+        keys: &[Vec<u8>],
+        deadline_ms: Option<i64>,
+        needs: impl Fn(usize) -> (Lane, StreamId),
+    ) {
+        let mut positions = Vec::with_capacity(keys.len());
+        for (index, key) in keys.iter().enumerate() {
+            self.counter += 1;
+            let new = Queue { number: self.counter, len: 0, is_touched: false };
+            let queue = self.queues.entry((db, key.clone())).or_insert(new);
+            queue.len += 1;
+            let (lane, reads_after) = needs(index);
+            let position =
+                Position { queue: queue.number, lane, reads_after, arrival: self.counter };
+            self.waiters.insert(position.clone(), id);
+            positions.push(position);
+        }
+        self.positions.insert(id, positions);
+        if let Some(deadline_ms) = deadline_ms {
+            self.deadlines.insert((deadline_ms, id));
+        }
+    }
+
+    /// The client no longer waits for the keys with which it was added.
+    pub fn remove(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
+        for (position, key) in self.positions.remove(&id).into_iter().flatten().zip(keys) {
+            self.waiters.remove(&position);
+            if let Entry::Occupied(mut queue) = self.queues.entry((db, key.clone())) {
+                queue.get_mut().len -= 1;
+                if queue.get().len == 0 {
+                    queue.remove();
+                }
+            }
+        }
+        if let Some(deadline_ms) = deadline_ms {
+            self.deadlines.remove(&(deadline_ms, id));
+        }
+    }
+
+    /// Remembers the key when somebody waits for it.
+    pub fn touched(&mut self, db: usize, key: &[u8]) {
+        if self.queues.is_empty() {
+            return;
+        }
+        let key = (db, key.to_vec());
+        if let Some(queue) = self.queues.get_mut(&key)
+            && !std::mem::replace(&mut queue.is_touched, true)
+        {
+            self.touched.push_back(key);
+        }
+    }
+
+    /// True when a key was touched that somebody waits for.
+    pub fn has_touched(&self) -> bool {
+        !self.touched.is_empty()
+    }
+
+    /// The next touched key.
+    pub(crate) fn pop_touched(&mut self) -> Option<Key> {
+        let key = self.touched.pop_front()?;
+        if let Some(queue) = self.queues.get_mut(&key) {
+            queue.is_touched = false;
+        }
+        Some(key)
+    }
+
+    /// The database of the next touched key, and everybody who waits for it, lane by lane.
+    pub fn next_touched(&mut self) -> Option<(usize, Vec<ClientId>)> {
+        let key = self.pop_touched()?;
+        Some((key.0, self.waiters_of(&key, None).map(|(_, id)| id).collect()))
+    }
+
+    /// The waiters of a key in the order in which they are served, from the lane behind `after` on.
+    pub(crate) fn waiters_of(
+        &self,
+        key: &Key,
+        after: Option<Lane>,
+    ) -> impl Iterator<Item = (&Lane, ClientId)> {
+        // No queue has the number 0.
+        let queue = self.queues.get(key).map_or(0, |queue| queue.number);
+        let start = match after {
+            Some(lane) => Position { queue, lane, reads_after: StreamId::MAX, arrival: u64::MAX },
+            None => Position { queue, lane: Lane::List, reads_after: StreamId::MIN, arrival: 0 },
+        };
+        let rest = self.waiters.range((Bound::Excluded(start), Bound::Unbounded));
+        rest.take_while(move |(at, _)| at.queue == queue).map(|(at, id)| (&at.lane, *id))
+    }
+
+    /// Everybody who waits.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = ClientId> {
+        self.positions.keys().copied()
+    }
+
+    /// A client whose time is over.
+    pub fn next_expired(&self, now_ms: i64) -> Option<ClientId> {
+        let (deadline_ms, id) = self.deadlines.first()?;
+        (*deadline_ms <= now_ms).then_some(*id)
+    }
+
+    /// When the next client's time is over.
+    pub fn next_deadline_ms(&self) -> Option<i64> {
+        self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
+    }
+
+    /// Number of waits with a deadline.
+    pub fn deadlines(&self) -> usize {
+        self.deadlines.len()
+    }
+
+    /// Everybody who waits for a key, with the key's database and name.
+    pub fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
+        self.queues.keys().map(|(db, key)| (*db, key.as_slice()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(serial: u64) -> ClientId {
+        ClientId { place: serial as usize, serial }
+    }
+
+    #[test]
+    fn who_came_first_is_served_first() {
+        let mut blocked = BlockedClients::default();
+        blocked.add(id(2), 0, &[b"k".to_vec(), b"l".to_vec()], None);
+        blocked.add(id(1), 0, &[b"k".to_vec()], Some(50));
+        blocked.touched(0, b"k");
+        blocked.touched(0, b"k");
+        blocked.touched(1, b"k");
+        assert_eq!(blocked.next_touched(), Some((0, vec![id(2), id(1)])));
+        assert_eq!(blocked.next_touched(), None);
+    }
+
+    #[test]
+    fn who_has_left_is_in_no_queue() {
+        let mut blocked = BlockedClients::default();
+        let keys = [b"k".to_vec(), b"l".to_vec()];
+        blocked.add(id(1), 0, &keys, Some(50));
+        assert_eq!(blocked.next_expired(49), None);
+        assert_eq!(blocked.next_expired(50), Some(id(1)));
+        blocked.remove(id(1), 0, &keys, Some(50));
+        blocked.touched(0, b"l");
+        assert_eq!(blocked.next_touched(), None);
+        assert_eq!(blocked.next_expired(1000), None);
+        assert!(blocked.is_empty());
+    }
+}

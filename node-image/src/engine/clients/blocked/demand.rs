@@ -1,0 +1,55 @@
+//! What a blocked command needs of a key, read from its request.
+
+use std::rc::Rc;
+
+use holdfast_store::stream::StreamId;
+
+use crate::engine::clients::Blocked;
+use crate::engine::dispatch::spec::Group;
+
+/// Waiters of one key that compete for the same thing. When the first of a lane finds nothing, the
+/// others would find nothing either.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// An element of a list.
+    List,
+    /// A member of a sorted set.
+    SortedSet,
+    /// XREAD. These waiters take nothing from each other, and are ordered by the id they are at.
+    Stream,
+    /// XREADGROUP, by the name of the group.
+    Group(Rc<[u8]>),
+}
+
+impl Lane {
+    /// The lane of a command.
+    pub(super) fn of(blocked: &Blocked) -> Self {
+        match blocked.command.group {
+            Group::SortedSet => Self::SortedSet,
+            Group::Stream => group_name(&blocked.args).map_or(Self::Stream, Self::Group),
+            _ => Self::List,
+        }
+    }
+}
+
+/// The GROUP option of a request that its command has accepted; the last one counts.
+fn group_name(args: &[Vec<u8>]) -> Option<Rc<[u8]>> {
+    let (mut at, mut name) = (1, None);
+    while let Some(option) = args.get(at).filter(|word| !word.eq_ignore_ascii_case(b"streams")) {
+        if option.eq_ignore_ascii_case(b"group") {
+            name = args.get(at + 1);
+            at += 3;
+        } else {
+            at += if option.eq_ignore_ascii_case(b"noack") { 1 } else { 2 };
+        }
+    }
+    name.map(|name| Rc::from(name.as_slice()))
+}
+
+/// The id after which a blocked XREAD reads its key number `index`. The request ends with one id
+/// for each key, written out in full.
+pub(super) fn read_position(blocked: &Blocked, index: usize) -> Option<StreamId> {
+    let first = blocked.args.len().checked_sub(blocked.block.keys.len())?;
+    let (ms, seq) = std::str::from_utf8(blocked.args.get(first + index)?).ok()?.split_once('-')?;
+    Some(StreamId::new(ms.parse().ok()?, seq.parse().ok()?))
+}

@@ -1,0 +1,84 @@
+//! MONITOR: clients that see every command that runs.
+//!
+//! A line a command, in the order in which they ran; administration is left out, and so are the
+//! secrets within requests. Costs nothing while nobody looks. Not known here: which commands are
+//! secret (`latency::redacted`).
+
+use holdfast_wire::resp::request::push_quoted;
+
+use super::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::stats::latency;
+use crate::server::socket;
+
+/// Where a line says that a command came from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// A client, by its address.
+    Client(ClientId),
+    /// A script or a function.
+    Script,
+}
+
+impl Core {
+    /// Shows a command that has run to everybody who looks.
+    pub fn show_to_monitors(
+        &mut self,
+        source: Source,
+        db: usize,
+        command: &Command,
+        args: &[&[u8]],
+    ) {
+        let hidden = command.flags.has(Flags::SKIP_MONITOR) || command.flags.has(Flags::ADMIN);
+        if !hidden {
+            self.show_in_any_case(source, db, command, args);
+        }
+    }
+
+    /// Shows a command whatever its flags say: a script is shown before its commands are.
+    pub fn show_in_any_case(
+        &mut self,
+        source: Source,
+        db: usize,
+        command: &Command,
+        args: &[&[u8]],
+    ) {
+        if self.monitors.is_empty() {
+            return;
+        }
+        let from = match source {
+            Source::Script => "lua",
+            Source::Client(id) => self.clients.get(id).map_or("", |c| c.address.as_str()),
+        };
+        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+        let now = now.unwrap_or_default();
+        let mut line = format!("+{}.{:06} [{db} {from}]", now.as_secs(), now.subsec_micros());
+        for arg in latency::redacted(command, args) {
+            line.push(' ');
+            push_quoted(&mut line, arg);
+        }
+        line.push_str("\r\n");
+        for id in self.monitors.clone() {
+            self.push(id, line.as_bytes());
+            socket::check_output_size(self, id);
+        }
+    }
+
+    /// The client looks no longer.
+    pub fn stop_monitoring(&mut self, id: ClientId) {
+        self.monitors.retain(|monitor| *monitor != id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_argument_can_break_out_of_its_line() {
+        let mut line = String::new();
+        push_quoted(&mut line, b"a\"b\\c\r\n\x00\xff ~");
+        assert_eq!(line, r#""a\"b\\c\r\n\x00\xff ~""#);
+    }
+}

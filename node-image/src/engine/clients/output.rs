@@ -1,0 +1,379 @@
+//! The replies of one client on their way out, in order.
+//!
+//! A queue of segments. A segment of bytes may depend on a turn of the event loop and leaves when
+//! the disk has what that turn wrote (`engine/persistence/held_output.rs`);
+//! a promised segment leaves when its reply has come.
+//! What stands behind a segment that waits, waits too:
+//!
+//!   sealed: [bytes, after 120] [promised #7] [bytes, after 200]   open: bytes, after 200
+//!
+//! New bytes go to `open`, which is sealed only when its dependency changes, so that a pipeline of
+//! a thousand small replies is one buffer and one write. Not known here: sockets, other clients.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice, Write};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use holdfast_store::heap;
+use holdfast_wire::resp::reply::LargeValue;
+use holdfast_wire::resp::shared::Shared;
+
+use crate::commands::AnswerToken;
+
+/// Buffers of one `writev`.
+const SLICES_MAX: usize = 64;
+
+/// The open buffer of a client begins with so much.
+pub(crate) const OPEN_BYTES: usize = 1024;
+
+/// An open buffer that has grown beyond this is given back once it is empty, unless so much was
+/// needed the time before, too.
+pub(crate) const KEPT_BYTES: usize = 16 * 1024;
+
+/// An open buffer that has grown beyond this is always given back.
+const KEPT_BYTES_MAX: usize = 64 * 1024;
+
+/// Bytes of a segment: its own, or those that several clients get.
+#[derive(Debug)]
+enum Bytes {
+    Own(Vec<u8>),
+    Shared(Shared),
+}
+
+impl Bytes {
+    /// Memory beyond its length. A short reply can be sealed in a large buffer.
+    fn spare_bytes(&self) -> usize {
+        match self {
+            Bytes::Own(bytes) => heap::block(bytes.capacity()) - bytes.len(),
+            Bytes::Shared(_) => 0,
+        }
+    }
+}
+
+impl Deref for Bytes {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Bytes::Own(bytes) => bytes,
+            Bytes::Shared(bytes) => bytes,
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Segment {
+    Bytes { bytes: Bytes, after: u64 },
+    Promised(AnswerToken),
+}
+
+/// The queue.
+#[derive(Debug, Default)]
+pub struct Output {
+    sealed: VecDeque<Segment>,
+    open: Vec<u8>,
+    open_after: u64,
+    /// Bytes of the first segment that have been written.
+    written: usize,
+    sealed_bytes: usize,
+    /// Unused capacity of the sealed segments.
+    spare_bytes: usize,
+    /// Bytes of the open buffer that left when it was last emptied.
+    last_bytes: usize,
+    /// The most that the open buffer has held, since that was last asked for.
+    peak_bytes: usize,
+    /// The time before, the open buffer needed more than [`KEPT_BYTES`].
+    was_large: bool,
+    /// Others have put something in: what they send says nothing about what the client will ask.
+    is_pushed: bool,
+    /// The latest turn on which something that others put in depends.
+    pushed_after: u64,
+}
+
+impl Output {
+    /// Takes the open buffer, with at least so much room, to write replies at its end. Replies in
+    /// it that depend on another turn than `after` are sealed first, so that they do not wait
+    /// longer than they must.
+    pub fn take_open(&mut self, after: u64, room: usize) -> Vec<u8> {
+        if !self.open.is_empty() && self.open_after != after {
+            self.seal();
+        }
+        self.reserve_open(room);
+        std::mem::take(&mut self.open)
+    }
+
+    fn reserve_open(&mut self, bytes: usize) {
+        if self.open.capacity() < bytes {
+            self.open.reserve_exact(bytes - self.open.len());
+        }
+    }
+
+    /// Puts the open buffer back; all of it depends on `after` now.
+    pub fn put_open(&mut self, bytes: Vec<u8>, after: u64) {
+        self.open = bytes;
+        self.open_after = after;
+    }
+
+    /// The same with large values in between, each in front of the byte with its number.
+    pub fn put_open_with(&mut self, mut bytes: Vec<u8>, values: Vec<LargeValue>, after: u64) {
+        let mut values = values.into_iter();
+        let Some((first, value)) = values.next() else { return self.put_open(bytes, after) };
+        let behind = bytes.split_off(first.min(bytes.len()));
+        self.push_sealed(Bytes::Own(bytes), after);
+        self.push_sealed(Bytes::Shared(value), after);
+        // Each byte is copied once, however many values there are.
+        let (mut rest, mut passed) = (behind.as_slice(), first);
+        for (at, value) in values {
+            let (between, others) = rest.split_at((at - passed).min(rest.len()));
+            (rest, passed) = (others, at);
+            self.push_sealed(Bytes::Own(between.to_vec()), after);
+            self.push_sealed(Bytes::Shared(value), after);
+        }
+        let rest = if passed == first { behind } else { rest.to_vec() };
+        self.put_open(rest, after);
+    }
+
+    /// Adds bytes that depend on `after`.
+    pub fn push(&mut self, bytes: &[u8], after: u64) {
+        // A backlog grows in chunks: one buffer would double, and be copied, at any size.
+        let is_full = self.open.len() + bytes.len() > self.open.capacity();
+        if is_full && self.open.capacity() >= KEPT_BYTES_MAX && !self.open.is_empty() {
+            self.seal();
+            self.reserve_open(KEPT_BYTES_MAX.max(bytes.len()));
+        }
+        let mut open = self.take_open(after, OPEN_BYTES);
+        open.extend_from_slice(bytes);
+        self.put_open(open, after);
+        self.is_pushed = true;
+        self.pushed_after = self.pushed_after.max(after);
+    }
+
+    /// Adds a large buffer without a copy.
+    pub fn push_owned(&mut self, bytes: Vec<u8>, after: u64) {
+        self.seal();
+        self.push_sealed(Bytes::Own(bytes), after);
+        self.pushed_after = self.pushed_after.max(after);
+    }
+
+    /// Adds a buffer that others get as well, without a copy.
+    pub fn push_shared(&mut self, bytes: Arc<Vec<u8>>, after: u64) {
+        self.seal();
+        self.push_sealed(Bytes::Shared(bytes.into()), after);
+        self.pushed_after = self.pushed_after.max(after);
+    }
+
+    /// True when a push was added that depends on a later turn than this one.
+    pub fn has_push_after(&self, turn: u64) -> bool {
+        self.pushed_after > turn
+    }
+
+    /// Nothing is no segment: a socket that is given nothing to write looks like a broken one.
+    fn push_sealed(&mut self, bytes: Bytes, after: u64) {
+        if bytes.is_empty() {
+            return;
+        }
+        self.sealed_bytes += bytes.len();
+        self.spare_bytes += bytes.spare_bytes();
+        self.sealed.push_back(Segment::Bytes { bytes, after });
+    }
+
+    /// Keeps a place for a reply that comes later.
+    pub fn promise(&mut self, token: AnswerToken) {
+        self.seal();
+        self.sealed.push_back(Segment::Promised(token));
+    }
+
+    /// Fills the place; false when there is none. Without bytes the place goes.
+    pub fn keep_promise(&mut self, token: AnswerToken, bytes: Vec<u8>, after: u64) -> bool {
+        let is_place =
+            |segment: &Segment| matches!(segment, Segment::Promised(waiting) if *waiting == token);
+        let Some(at) = self.sealed.iter().position(is_place) else { return false };
+        if bytes.is_empty() {
+            self.sealed.remove(at);
+        } else if let Some(place) = self.sealed.get_mut(at) {
+            self.sealed_bytes += bytes.len();
+            let bytes = Bytes::Own(bytes);
+            self.spare_bytes += bytes.spare_bytes();
+            *place = Segment::Bytes { bytes, after };
+        }
+        true
+    }
+
+    /// Nothing waits for a later turn than this one any more.
+    pub fn wait_at_most(&mut self, turn: u64) {
+        self.open_after = self.open_after.min(turn);
+        for segment in &mut self.sealed {
+            if let Segment::Bytes { after, .. } = segment {
+                *after = turn.min(*after);
+            }
+        }
+    }
+
+    fn seal(&mut self) {
+        if !self.open.is_empty() {
+            // A slow subscriber gets a segment for each turn, which must not pin a whole buffer.
+            let bytes = if self.open.len() < OPEN_BYTES / 2 {
+                self.open.drain(..).collect()
+            } else {
+                std::mem::take(&mut self.open)
+            };
+            self.push_sealed(Bytes::Own(bytes), self.open_after);
+        }
+    }
+
+    /// Bytes that wait.
+    pub fn len(&self) -> usize {
+        self.sealed_bytes - self.written + self.open.len()
+    }
+
+    /// True when nothing waits, not even for a promised reply.
+    pub fn is_empty(&self) -> bool {
+        self.sealed.is_empty() && self.open.is_empty()
+    }
+
+    /// Segments that wait.
+    pub fn segments(&self) -> usize {
+        self.sealed.len() + usize::from(!self.open.is_empty())
+    }
+
+    /// True when there is something that may leave now.
+    pub fn can_write(&self, released: u64) -> bool {
+        match self.sealed.front() {
+            Some(Segment::Bytes { after, .. }) => *after <= released,
+            Some(Segment::Promised(_)) => false,
+            None => !self.open.is_empty() && self.open_after <= released,
+        }
+    }
+
+    /// Writes what may leave, until the socket is full. Gives the number of bytes.
+    pub fn write_to(&mut self, socket: &mut impl Write, released: u64) -> io::Result<usize> {
+        let mut total = 0;
+        while self.can_write(released) {
+            let written = match self.write_some(socket, released) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => written,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error),
+            };
+            total += written;
+            self.advance(written);
+        }
+        Ok(total)
+    }
+
+    fn write_some(&self, socket: &mut impl Write, released: u64) -> io::Result<usize> {
+        if self.sealed.is_empty() {
+            // Nearly always; the kernel has less to do for one buffer than for a list of one.
+            return socket.write(self.open.get(self.written..).unwrap_or_default());
+        }
+        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
+        let count = self.fill_slices(&mut slices, released);
+        socket.write_vectored(slices.get(..count).unwrap_or_default())
+    }
+
+    fn fill_slices<'a>(&'a self, slices: &mut [IoSlice<'a>], released: u64) -> usize {
+        let mut skip = self.written;
+        let mut count = 0;
+        let mut places = slices.iter_mut();
+        for segment in &self.sealed {
+            match segment {
+                Segment::Bytes { bytes, after } if *after <= released => {
+                    let Some(place) = places.next() else { return count };
+                    *place = IoSlice::new(bytes.get(skip..).unwrap_or_default());
+                    skip = 0;
+                    count += 1;
+                }
+                _ => return count,
+            }
+        }
+        if !self.open.is_empty()
+            && self.open_after <= released
+            && let Some(place) = places.next()
+        {
+            *place = IoSlice::new(self.open.get(skip..).unwrap_or_default());
+            count += 1;
+        }
+        count
+    }
+
+    fn advance(&mut self, written: usize) {
+        self.written += written;
+        while let Some(Segment::Bytes { bytes, .. }) = self.sealed.front() {
+            if self.written < bytes.len() {
+                return;
+            }
+            self.written -= bytes.len();
+            self.sealed_bytes -= bytes.len();
+            self.spare_bytes -= bytes.spare_bytes();
+            self.sealed.pop_front();
+        }
+        if self.written == 0 {
+            return;
+        }
+        if self.written >= self.open.len() {
+            self.written = 0;
+            self.last_bytes = self.open.len();
+            self.peak_bytes = self.peak_bytes.max(self.open.len());
+            self.open.clear();
+        } else {
+            // The rest becomes a segment, so that `written` always speaks of the first one.
+            self.seal();
+        }
+    }
+
+    /// Gives back the open buffer when it is empty and has grown large. One that is needed again
+    /// and again is kept, within bounds.
+    pub fn give_back(&mut self) {
+        if !self.open.is_empty() {
+            return;
+        }
+        let is_large = std::mem::take(&mut self.last_bytes) > KEPT_BYTES;
+        let was_large = std::mem::replace(&mut self.was_large, is_large);
+        let is_pushed = std::mem::take(&mut self.is_pushed);
+        let capacity = self.open.capacity();
+        let is_needed = is_large && was_large && !is_pushed && capacity <= KEPT_BYTES_MAX;
+        if capacity > KEPT_BYTES && !is_needed {
+            self.open = Vec::with_capacity(if is_pushed { OPEN_BYTES } else { KEPT_BYTES });
+        }
+    }
+
+    /// Makes the open buffer as small as what was last needed, when that was less than half of it,
+    /// and begins to look anew.
+    pub fn shrink(&mut self) {
+        let peak = std::mem::replace(&mut self.peak_bytes, self.open.len());
+        if peak < self.open.capacity() / 2 {
+            self.open.shrink_to(peak.max(OPEN_BYTES));
+        }
+    }
+
+    /// The most that the open buffer has held of late.
+    pub fn peak_bytes(&self) -> usize {
+        self.peak_bytes.max(self.open.len())
+    }
+
+    /// Bytes in the open buffer.
+    pub fn open_len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// What all of it takes of the heap, kept room included.
+    pub fn held_bytes(&self) -> usize {
+        let segments = self.sealed.len() * size_of::<Segment>();
+        self.sealed_bytes + self.spare_bytes + segments + self.open.capacity()
+    }
+
+    /// Bytes that the open buffer has room for.
+    pub fn open_capacity(&self) -> usize {
+        self.open.capacity()
+    }
+
+    /// Forgets everything that waits.
+    pub fn clear(&mut self) {
+        *self = Output::default();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! Pauses: CLIENT PAUSE, and the cluster's pause of writes during a hand-over.
+//!
+//! A third one is the want of leave (`engine/dispatch/write_lease.rs`), a fourth one FAILOVER, a
+//! fifth one an end that cannot be called off (`engine/shutdown.rs`). Several can be on at the same
+//! time; the longer and the stronger one wins. Not known here: which clients wait, and for what.
+
+/// What a pause stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stops {
+    /// Commands that may write.
+    Writes,
+    /// All commands.
+    All,
+}
+
+/// The pauses in force.
+#[derive(Debug, Default)]
+pub struct Pauses {
+    by_client: Option<(Stops, i64)>,
+    by_cluster: Option<i64>,
+    hands_over: bool,
+    by_lease: bool,
+    by_failover: bool,
+    for_good: bool,
+}
+
+impl Pauses {
+    /// CLIENT PAUSE. A pause in force is only ever made longer and stronger by another one.
+    pub fn pause(&mut self, stops: Stops, until_ms: i64, now_ms: i64) {
+        let (old_stops, old_until) =
+            self.by_client.filter(|(_, until)| *until > now_ms).unwrap_or((stops, until_ms));
+        self.by_client = Some((stops.max(old_stops), until_ms.max(old_until)));
+    }
+
+    /// CLIENT UNPAUSE.
+    pub fn unpause(&mut self) {
+        self.by_client = None;
+    }
+
+    /// The cluster stops writes until then, or (with `None`) no longer.
+    pub fn set_cluster(&mut self, until_ms: Option<i64>) {
+        self.by_cluster = until_ms;
+    }
+
+    /// A replica takes over by the cluster's rules, or does so no longer.
+    pub fn set_handing_over(&mut self, under_way: bool) {
+        self.hands_over = under_way;
+    }
+
+    /// True while a replica takes over by the cluster's rules.
+    pub fn is_handing_over(&self) -> bool {
+        self.hands_over
+    }
+
+    /// Writes wait while a replica takes over (FAILOVER), or no longer.
+    pub fn set_failover(&mut self, under_way: bool) {
+        self.by_failover = under_way;
+    }
+
+    /// Writes wait for the leave to acknowledge them, or do so no longer. True when that is new.
+    pub fn set_lease(&mut self, missing: bool) -> bool {
+        std::mem::replace(&mut self.by_lease, missing) != missing
+    }
+
+    /// No more writes until the process ends.
+    pub fn stop_for_good(&mut self) {
+        self.for_good = true;
+    }
+
+    /// What is stopped now.
+    pub fn stops(&self, now_ms: i64) -> Option<Stops> {
+        let client = self.by_client.filter(|(_, until)| *until > now_ms).map(|(stops, _)| stops);
+        let cluster = self.by_cluster.filter(|until| *until > now_ms).map(|_| Stops::Writes);
+        let is_stopped = self.by_lease || self.by_failover || self.for_good;
+        let other = is_stopped.then_some(Stops::Writes);
+        client.max(cluster).max(other)
+    }
+
+    /// True when a client has asked for a pause: a replica applies nothing meanwhile.
+    pub fn is_asked_for(&self, now_ms: i64) -> bool {
+        self.by_client.is_some_and(|(_, until)| until > now_ms)
+    }
+
+    /// True when writes are stopped.
+    pub fn writes_paused(&self, now_ms: i64) -> bool {
+        self.stops(now_ms).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_never_shortened_or_weakened_by_another() {
+        let mut pauses = Pauses::default();
+        pauses.pause(Stops::All, 100, 0);
+        pauses.pause(Stops::Writes, 50, 0);
+        assert_eq!(pauses.stops(60), Some(Stops::All));
+        assert_eq!(pauses.stops(100), None);
+        pauses.pause(Stops::Writes, 200, 150);
+        assert_eq!(pauses.stops(160), Some(Stops::Writes));
+    }
+
+    #[test]
+    fn the_clusters_pause_outlives_unpause() {
+        let mut pauses = Pauses::default();
+        pauses.pause(Stops::All, 100, 0);
+        pauses.set_cluster(Some(80));
+        pauses.unpause();
+        assert_eq!(pauses.stops(10), Some(Stops::Writes));
+        assert_eq!(pauses.stops(80), None);
+    }
+}

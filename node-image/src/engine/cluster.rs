@@ -1,0 +1,188 @@
+//! The core's ear for the bus thread, and what it tells the bus by itself.
+//!
+//! Not known here: why the bus thread wants something.
+
+mod departed_slots;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_cluster::{CommandFacts, Millis, Pause, Published, RoleChange, SlotMap};
+use holdfast_wire::slot::Slot;
+use holdfast_wire::state::BootState;
+
+use crate::cluster_bus::{FromBus, ToBus};
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::dispatch::{self, write_lease};
+use crate::engine::{migration, persistence, replication, shutdown};
+
+/// Carries out what the bus thread wants of the core.
+pub fn on_message(core: &mut Core, message: FromBus) {
+    match message {
+        FromBus::Routing(map) => on_routing(core, map),
+        FromBus::Leave { is_needed } => write_lease::on_news(core, is_needed),
+        FromBus::Role(role) => {
+            if matches!(role, RoleChange::ReplicaOf { .. }) {
+                write_lease::on_successor(core);
+                migration::forget_all(core);
+            } else if core.replication.is_replica() {
+                replication::unapplied::take_rest(core);
+                migration::announcements::on_promotion(core);
+                persistence::data_marker::on_loss_accepted(core);
+            }
+            replication::on_role(core, role);
+        }
+        FromBus::DropSlots(slots) => migration::lost_slots::lose(core, &slots),
+        FromBus::Pause(pause) => on_pause(core, pause),
+        FromBus::WatchOffset(offset) => replication::watch_offset(core, offset),
+        FromBus::Published(bag) => core.pubsub.bags.take(bag),
+        FromBus::FlushAll => flush_all(core),
+        FromBus::HandOver(end) => shutdown::on_hand_over(core, end),
+        FromBus::CountKeys { question, slots } => {
+            let facts = facts(core, slots.iter());
+            core.to_bus.send(ToBus::KeysCounted { question, facts });
+        }
+        FromBus::External { address, port, connection } => {
+            // Nobody hears of an address behind which nobody listens.
+            let news = [(Name::ExternalPort, port.to_string()), (Name::ExternalAddress, address)];
+            let result = crate::commands::config::set_as_one(core, &news);
+            core.to_bus.send(ToBus::ExternalSet { connection, result });
+        }
+        FromBus::Keys(order) => migration::on_order(core, order),
+    }
+}
+
+/// Gets messages of other nodes to those who listen here: as many as a turn has time for.
+pub(crate) fn deliver_published(core: &mut Core) {
+    let began = Instant::now();
+    while let Some(message) = core.pubsub.bags.next(&core.shared.bus.incoming, began) {
+        let Published { channel, message, sharded } = message;
+        if sharded {
+            core.deliver_in_shard(&channel, &message);
+        } else {
+            core.deliver(&channel, &message);
+        }
+    }
+}
+
+/// What this turn published goes to the other nodes.
+pub(crate) fn pass_on_published(core: &mut Core) {
+    if let Some(bag) = core.pubsub.bags.close() {
+        persistence::held_output::publish(core, bag);
+    }
+}
+
+/// What the rules of a command need to know about the keyspace.
+pub(crate) fn facts(core: &Core, slots: impl Iterator<Item = Slot>) -> CommandFacts {
+    let keys = core.store.len(0) as u64;
+    let keys_in_slots = slots.map(|slot| core.store.slot_len(slot) as u64).sum();
+    CommandFacts { keys, keys_in_slots, ..CommandFacts::default() }
+}
+
+fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
+    migration::lost_slots::before_routing(core, &map);
+    let before = std::mem::replace(&mut core.routing, map);
+    if before.lame && !core.routing.lame && core.routing.my_primary.is_none() {
+        persistence::data_marker::on_loss_accepted(core);
+    }
+    migration::on_routing(core);
+    if !core.routing.ok {
+        write_lease::give_up(core);
+    }
+    say_lame(core);
+    dispatch::redirect_blocked(core);
+    departed_slots::on_routing(core, &before);
+    core.end_stray_subscriptions();
+}
+
+/// Only the cluster value knows that a node is lame; everybody may look it up.
+fn say_lame(core: &Core) {
+    match (core.routing.lame, core.shared.boot()) {
+        (true, BootState::Loading | BootState::Ready) => core.shared.set_boot(BootState::Lame),
+        (false, BootState::Lame) => core.shared.set_boot(BootState::Ready),
+        _ => {}
+    }
+}
+
+fn on_pause(core: &mut Core, pause: Pause) {
+    match pause {
+        Pause::Writes { until } => {
+            // The bus counts by a clock of its own, and ours may have been set since the start.
+            let left_ms = until.since(Millis(core.shared.clock.now_ms()));
+            core.pauses.set_cluster(Some(core.now_ms.saturating_add(left_ms as i64)));
+            core.pauses.set_handing_over(true);
+            core.choose_expiry_rule();
+            // Messages are handled between units of work: nothing writes behind this offset.
+            core.to_bus.send(ToBus::WritesPaused { offset: core.log.end() });
+        }
+        Pause::Resume => {
+            core.pauses.set_cluster(None);
+            core.pauses.set_handing_over(false);
+            core.choose_expiry_rule();
+        }
+    }
+}
+
+/// The flush is an effect like any other: the append-only file must not bring the keys back, and
+/// a replica of this node must not keep them.
+fn flush_all(core: &mut Core) {
+    core.touched_all(None);
+    core.store.flush_all();
+    core.replication.held.flushed();
+    core.invalidate_all();
+    core.record_own_flush();
+    core.end_unit();
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_store::store::Store;
+    use holdfast_store::{HashSeed, StoreConfig};
+    use holdfast_wire::slot::key_slot;
+
+    use super::*;
+    use crate::engine::core::tests::{connect, core, say, set};
+    use crate::engine::stats::latency::Stopwatch;
+
+    /// The story: the time of day was set a minute ahead since the start. The pause of a hand-over
+    /// was over before it began, and what was written then the successor did not have.
+    #[test]
+    fn the_pause_of_a_hand_over_holds_also_when_the_time_of_day_was_set() {
+        let mut core = core();
+        core.now_ms = crate::base::clock::unix_ms() as i64 + 60_000;
+        let until = Millis(core.shared.clock.now_ms()).plus(10_000);
+        on_message(&mut core, FromBus::Pause(Pause::Writes { until }));
+        assert!(core.pauses.writes_paused(core.now_ms));
+        assert!(!core.pauses.writes_paused(core.now_ms + 10_000));
+    }
+
+    /// The story: while a primary handed over, a client said WAIT and keys of a lost slot were
+    /// being deleted. Both wrote behind the offset that the successor was told. A stock one must
+    /// have exactly that, and never took over.
+    #[test]
+    fn nothing_stands_in_the_log_behind_the_offset_of_a_hand_over() {
+        let mut core = core();
+        set(&mut core, "cluster-enabled", "yes");
+        let config = StoreConfig { databases: 1, cluster: true, seed: HashSeed([0; 16]) };
+        core.store = Store::new(config);
+        core.apply_loaded(&[b"SET", b"key", b"value"]).unwrap();
+        on_message(&mut core, FromBus::DropSlots([key_slot(b"key")].into_iter().collect()));
+        let (id, _other) = connect(&mut core);
+        let until = Millis(core.shared.clock.now_ms()).plus(10_000);
+        on_message(&mut core, FromBus::Pause(Pause::Writes { until }));
+        say(&mut core, id, &["WAIT", "1", "0"]);
+        let turn = |core: &mut Core| {
+            // Else deleting keys would only get a share of the turn.
+            core.to_flush.clear();
+            let before = core.log.end();
+            migration::on_turn(core, &Stopwatch::start(false));
+            let deleted = core.log.end() - before;
+            replication::on_turn(core);
+            (deleted > 0, core.log.end() - before > deleted)
+        };
+        assert_eq!(turn(&mut core), (false, false));
+        on_message(&mut core, FromBus::Pause(Pause::Resume));
+        assert_eq!(turn(&mut core), (true, true), "both come when writes go on");
+    }
+}

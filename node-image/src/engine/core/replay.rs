@@ -1,0 +1,92 @@
+//! What a core runs that no client of its own asked for: its primary's stream, and its file.
+//!
+//! Not known here: where the bytes come from.
+
+use holdfast_store::store::ExpiryRule;
+use holdfast_wire::slot::SlotSet;
+
+use super::Core;
+use crate::base::effect_log::EntryKind;
+use crate::commands::{CommandError, Origin};
+use crate::engine::clients::ClientId;
+use crate::engine::dispatch;
+use crate::engine::persistence::held_output;
+
+impl Core {
+    /// The log begins anew at this offset, with other data: a full sync has come.
+    pub fn restart_log(&mut self, offset: u64) {
+        self.log.restart_at(offset);
+        held_output::on_log_restarted(self);
+    }
+
+    /// Runs one request of the primary's stream. `raw` are its bytes as they came: they enter
+    /// this node's log, so that offsets stay the same and replicas of this one follow. A
+    /// transaction is run when its EXEC comes; its bytes enter the log as they come.
+    pub fn apply_replicated(&mut self, args: &[&[u8]], raw: &[u8]) {
+        let id = self.primary_client;
+        if args.is_empty() {
+            // A primary that was restarted has empty lines where its log had a PING.
+            return self.log.append_raw(EntryKind::Filler, 0, None, raw);
+        }
+        let before = self.changes;
+        let db = self.clients.get(id).map_or(0, |client| client.db);
+        let in_multi =
+            |core: &Core| core.clients.get(id).is_some_and(|client| client.multi.is_some());
+        let was_in_multi = in_multi(self);
+        self.store.set_expiry_rule(ExpiryRule::Ignore);
+        let slot = dispatch::replay(self, id, Origin::Primary, args);
+        self.choose_expiry_rule();
+        if !was_in_multi {
+            self.persistence.transaction_start = self.log.end();
+        }
+        let counts = self.changes != before || was_in_multi || in_multi(self);
+        let kind = if counts { EntryKind::Effect } else { EntryKind::Filler };
+        self.log.append_raw(kind, db, slot, raw);
+    }
+
+    /// Runs one request of the stream by which slots come here from another node, on the connection
+    /// `id`. It enters the log as it came: replicas and the file have what this node has. What
+    /// expires is its source's to say; the caller sees to that.
+    pub fn apply_imported(
+        &mut self,
+        id: ClientId,
+        slots: &SlotSet,
+        args: &[&[u8]],
+    ) -> Result<(), CommandError> {
+        let slot = dispatch::replay_imported(self, id, slots, args)?;
+        if slot.is_some() {
+            let db = self.clients.get(id).map_or(0, |client| client.db);
+            self.unit.push_loose(db, slot, args);
+            self.end_unit();
+        }
+        Ok(())
+    }
+
+    /// Runs one request of the append-only file. Nothing is logged.
+    pub fn apply_loaded(&mut self, args: &[&[u8]]) -> Result<(), CommandError> {
+        self.store.set_expiry_rule(ExpiryRule::Ignore);
+        let result = dispatch::replay_checked(self, self.loader_client, args);
+        self.choose_expiry_rule();
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{core, set};
+
+    /// A replica whose data is not its primary's any more goes on unless its owner minds.
+    #[test]
+    fn a_command_of_the_primary_that_fails_is_counted_and_ends_a_replica_that_must_not_bear_it() {
+        let mut core = core();
+        core.apply_replicated(&[b"SET", b"k", b"v"], b"");
+        core.apply_replicated(&[b"LPUSH", b"k", b"v"], b"");
+        assert_eq!(core.shared.stats.stream_errors.get(), 1);
+        assert!(!core.shutdown.is_under_way());
+        set(&mut core, "propagation-error-behavior", "panic-on-replicas");
+        core.apply_replicated(&[b"SET", b"l", b"v"], b"");
+        assert!(!core.shutdown.is_under_way());
+        core.apply_replicated(&[b"LPUSH", b"k", b"v"], b"");
+        assert!(core.shutdown.is_under_way());
+    }
+}

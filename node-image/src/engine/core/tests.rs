@@ -1,0 +1,60 @@
+//! A core without threads around it, for tests of what needs one.
+
+use std::net::{TcpListener, TcpStream};
+
+use holdfast_store::{HashSeed, StoreConfig};
+
+use super::*;
+use crate::messages::mailbox;
+use crate::net::transport::Socket;
+
+/// Its time of day, which has nothing to do with the machine's.
+pub(crate) const NOW_MS: i64 = 1_000_000;
+
+/// One with an empty database and the usual configuration, at [`NOW_MS`].
+pub(crate) fn core() -> Core {
+    with_disk(mailbox(None).0)
+}
+
+/// The same, with somebody who hears what it says to the disk thread.
+pub(crate) fn with_disk(to_disk: Outbox<ToDisk>) -> Core {
+    let config = Arc::new(Config::default());
+    let log = crate::config::logging::start(&config).unwrap();
+    let boot_id = holdfast_wire::id::BootId([0; 16]);
+    let poll = mio::Poll::new().unwrap();
+    Core::new(Parts {
+        shared: Arc::new(Shared::new(config, boot_id, String::new(), 0, log)),
+        store: Store::new(StoreConfig { databases: 1, cluster: false, seed: HashSeed([0; 16]) }),
+        to_bus: mailbox(None).0,
+        to_disk,
+        to_core: mailbox(None).0,
+        registry: poll.registry().try_clone().unwrap(),
+        now_ms: NOW_MS,
+    })
+}
+
+/// Sets a directive.
+pub(crate) fn set(core: &mut Core, directive: &str, value: &str) {
+    let mut config = Config::clone(&core.config);
+    config.set(crate::config::table::find(directive).unwrap(), &[value]).unwrap();
+    core.set_config(config);
+}
+
+/// A client that has just come, and the other end of its connection.
+pub(crate) fn connect(core: &mut Core) -> (ClientId, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let other = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (socket, _) = listener.accept().unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let socket = Socket::Plain(mio::net::TcpStream::from_std(socket));
+    let id = core.clients.add(ClientKind::Normal, Some(socket), core.now_ms);
+    let is_open = core.acl.is_open();
+    core.clients.get_mut(id).unwrap().authenticated = is_open;
+    (id, other)
+}
+
+/// Has a client say something and runs it.
+pub(crate) fn say(core: &mut Core, id: ClientId, words: &[&str]) {
+    core.clients.get_mut(id).unwrap().input.extend(request::encode(words));
+    crate::engine::dispatch::go_on(core, id);
+}

@@ -1,0 +1,472 @@
+//! From a request to a reply.
+//!
+//! What is checked, in this order, before a handler runs: the command exists, the number of
+//! arguments, authentication, the keys' slot is served here, memory, what replication and the
+//! disk allow, the transaction that is being put together, pauses. The order is part of the
+//! contract: which of two errors a client sees is known to test suites. Not known here: sockets,
+//! and what commands do.
+
+mod accounting;
+pub mod backpressure;
+mod checks;
+mod fast_path;
+pub mod from_script;
+mod input;
+pub mod keys;
+mod prefetch;
+mod script_flags;
+pub mod spec;
+mod stream;
+pub(crate) mod unblock;
+pub mod write_lease;
+
+use std::time::{Duration, Instant};
+
+use holdfast_wire::resp::{Mark, ReplyBuf};
+use holdfast_wire::slot::{Slot, SlotSet};
+
+use crate::base::clock;
+use crate::commands::{AnswerToken, CommandError, Ctx, Origin, Outcome, TimeoutReply, table};
+use crate::config::Name;
+use crate::engine::clients::monitor::Source;
+use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking};
+use crate::engine::core::Core;
+use crate::engine::replication::feed;
+use crate::engine::stats::latency;
+use crate::engine::{migration, shutdown};
+use spec::{Command, Flags};
+
+pub(crate) use checks::is_admitted;
+pub(crate) use input::{go_on, let_go_on};
+pub(crate) use stream::Stream;
+pub use unblock::{count_waiting, expire_blocked, serve_touched, unblock};
+pub(crate) use unblock::{forget, redirect_blocked};
+
+/// How a request ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ran {
+    /// It was run or refused.
+    Yes,
+    /// It must wait until a pause is over; it has not been touched.
+    Paused,
+}
+
+fn open_reply(core: &mut Core, id: ClientId) -> ReplyBuf {
+    let (after, least) = (core.reply_after(), core.memory.reply_bytes_min());
+    match core.clients.get_mut(id) {
+        Some(client) => {
+            let open = client.output.take_open(after, least);
+            let bound = client.reply_bound(&core.config);
+            ReplyBuf::from_bytes(open, client.protocol).sharing().within(bound)
+        }
+        None => ReplyBuf::default(),
+    }
+}
+
+/// Gives a client what was written for it; who would get too much is cut off instead.
+fn close_reply(core: &mut Core, id: ClientId, mut reply: ReplyBuf) {
+    if let Some(bytes) = reply.overflow() {
+        return core.cut_for_output(id, bytes);
+    }
+    let after = core.reply_after();
+    if let Some(client) = core.clients.get_mut(id) {
+        let (bytes, values) = reply.take_parts();
+        client.output.put_open_with(bytes, values, after);
+        core.want_flush(id);
+    }
+}
+
+/// Runs or refuses one request of a client. A replica would take a reply for a part of its stream:
+/// who asks for one is cut off, and the log says so in the words that Redis' users look for.
+fn run_request(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut ReplyBuf) -> Ran {
+    if core.clients.get(id).is_none_or(|client| client.kind != ClientKind::Replica) {
+        return admit_and_run(core, id, args, reply);
+    }
+    let mut unsent = ReplyBuf::default();
+    let ran = admit_and_run(core, id, args, &mut unsent);
+    if !unsent.is_empty() {
+        let name = match checks::find(args).map(table::full_name) {
+            Ok(("", name)) => name.to_owned(),
+            Ok((container, name)) => format!("{container}|{name}"),
+            Err(_) => "unknown".to_owned(),
+        };
+        if let Some(error) = unsent.as_bytes().strip_prefix(b"-") {
+            let error = String::from_utf8_lossy(error.trim_ascii_end());
+            tracing::warn!(
+                "== CRITICAL == This master is sending an error to its replica: {error}"
+            );
+        }
+        let replica = feed::name(core, id);
+        tracing::warn!(
+            "Replica generated a reply to command '{name}', disconnecting it: {replica}"
+        );
+        core.close(id);
+    }
+    ran
+}
+
+fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut ReplyBuf) -> Ran {
+    if args.is_empty() {
+        return Ran::Yes;
+    }
+    let now_ms = core.now_ms;
+    let mark = reply.mark();
+    let mode = match core.clients.get_mut(id) {
+        Some(client) => {
+            client.active_ms = now_ms;
+            let mode = client.reply_mode;
+            if mode == ReplyMode::SkipNext {
+                client.reply_mode = ReplyMode::On;
+            }
+            mode
+        }
+        None => return Ran::Yes,
+    };
+    let asking = core.clients.get_mut(id).is_some_and(|c| std::mem::take(&mut c.asking));
+    core.bound_tracking_table();
+    let mut ran = None;
+    let translated = core.config.renamed.translated(args);
+    let args = translated.as_ref().map_or(args, |own| own.as_deref().unwrap_or(args));
+    let admitted = match &translated {
+        Ok(_) => checks::admit(core, id, args, asking),
+        Err(_) => checks::Admitted::Refused { command: None, error: checks::unknown(args) },
+    };
+    match admitted {
+        checks::Admitted::Run { command, slot } => {
+            ran = Some(command);
+            core.current_slot = slot;
+            // What making room has brought about comes before the reply.
+            reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+            run_and_finish(core, id, command, args, reply);
+        }
+        checks::Admitted::Queue { command, flags } => {
+            reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+            queue(core, id, command, flags, args);
+            reply.simple("QUEUED");
+        }
+        checks::Admitted::Refused { command, error } => {
+            refuse(core, id, command, &error, reply);
+        }
+        checks::Admitted::Paused => {
+            if let Some(client) = core.clients.get_mut(id) {
+                client.asking = asking;
+                client.reply_mode = mode;
+            }
+            return Ran::Paused;
+        }
+    }
+    let is_answered = is_answered(core, id, mode, ran);
+    if !is_answered {
+        reply.truncate(mark);
+    }
+    if let Some(client) = core.clients.get_mut(id) {
+        client.waits_unanswered = !is_answered;
+        client.commands += u64::from(ran.is_some());
+        // ASKING before MULTI speaks of the whole transaction.
+        client.asking |= asking && client.multi.is_some();
+    }
+    tracking::forget_caching(core, id);
+    Ran::Yes
+}
+
+/// Whether a request is answered (CLIENT REPLY). `before` is the mode in which it came, `ran` its
+/// command unless it was refused or queued. OFF and SKIP themselves are not answered, ON is.
+fn is_answered(
+    core: &Core,
+    id: ClientId,
+    before: ReplyMode,
+    ran: Option<&'static Command>,
+) -> bool {
+    let Some(client) = core.clients.get(id) else { return true };
+    let is_client_reply = ran.is_some_and(|c| table::full_name(c) == ("client", "reply"));
+    // What changes a subscription answers by a message, and messages are always sent.
+    let messages = |c: &Command| c.flags.has(Flags::PUBSUB) && c.name.ends_with("subscribe");
+    if ran.is_some_and(messages) {
+        return true;
+    }
+    client.reply_mode == ReplyMode::On && (before == ReplyMode::On || is_client_reply)
+}
+
+fn queue(core: &mut Core, id: ClientId, command: &'static Command, flags: Flags, args: &[&[u8]]) {
+    let owned = args.iter().map(|arg| arg.to_vec()).collect();
+    if let Some(multi) = core.clients.get_mut(id).and_then(|client| client.multi.as_mut()) {
+        multi.push(command, flags, owned);
+    }
+}
+
+fn refuse(
+    core: &mut Core,
+    id: ClientId,
+    command: Option<&'static Command>,
+    error: &CommandError,
+    reply: &mut ReplyBuf,
+) {
+    let is_exec = command.is_some_and(|command| table::full_name(command) == ("", "exec"));
+    // A redirection says where the whole transaction belongs; other refusals say that it is over.
+    let redirects = ["MOVED ", "ASK ", "CLUSTERDOWN ", "TRYAGAIN ", "CROSSSLOT ", "REDIRECT "];
+    let ends_here = is_exec && !redirects.iter().any(|word| error.as_str().starts_with(word));
+    let text = if ends_here {
+        let why = error.as_str();
+        let why = why.strip_prefix("ERR ").unwrap_or(why);
+        format!("EXECABORT Transaction discarded because of: {why}")
+    } else {
+        error.as_str().to_owned()
+    };
+    reply.error(&text);
+    core.shared.stats.error_replies.add(1);
+    core.observed.error(&text);
+    if let Some(command) = command {
+        core.observed.of(command).rejected += 1;
+    }
+    if is_exec {
+        crate::commands::transaction::discard(core, id);
+    } else if let Some(multi) = core.clients.get_mut(id).and_then(|c| c.multi.as_mut()) {
+        multi.aborted = true;
+    }
+}
+
+/// Runs a command as a unit of work of its own and does what its outcome asks for.
+fn run_and_finish(
+    core: &mut Core,
+    id: ClientId,
+    command: &'static Command,
+    args: &[&[u8]],
+    reply: &mut ReplyBuf,
+) {
+    let db = core.clients.get(id).map_or(0, |client| client.db);
+    let call = Call { id, db, command, origin: Origin::Client, in_exec: false, woken: false };
+    let outcome = run(core, call, args, reply);
+    finish(core, id, db, command, args, outcome, reply);
+}
+
+/// Does what a command's outcome asks for, and ends its unit of work; true when commands that
+/// waited for what it touched have run since.
+fn finish(
+    core: &mut Core,
+    id: ClientId,
+    db: usize,
+    command: &'static Command,
+    args: &[&[u8]],
+    outcome: Outcome,
+    reply: &mut ReplyBuf,
+) -> bool {
+    match outcome {
+        Outcome::Done => {}
+        Outcome::Promised(token) => place_promise(core, id, token, reply),
+        Outcome::Block(block) => {
+            let args = args.iter().map(|arg| arg.to_vec()).collect();
+            place_block(core, id, Blocked { block, db, command, args });
+        }
+        Outcome::BlockAs(block, args) => {
+            place_block(core, id, Blocked { block, db, command, args });
+        }
+    }
+    core.end_unit();
+    unblock::serve_touched_within(core, id, reply)
+}
+
+fn place_block(core: &mut Core, id: ClientId, blocked: Blocked) {
+    core.blocked.add_command(id, &blocked);
+    if let Some(client) = core.clients.get_mut(id) {
+        client.blocked = Some(Box::new(blocked));
+    }
+}
+
+/// A command about to run.
+#[derive(Clone, Copy)]
+pub struct Call {
+    /// Whose.
+    pub id: ClientId,
+    /// In which database.
+    pub db: usize,
+    /// Which.
+    pub command: &'static Command,
+    /// Where it comes from.
+    pub origin: Origin,
+    /// Inside EXEC.
+    pub in_exec: bool,
+    /// Run again because a key that it waits for was touched.
+    pub woken: bool,
+}
+
+/// Runs a handler: counts, measures, writes the error if there is one.
+pub fn run(core: &mut Core, call: Call, args: &[&[u8]], reply: &mut ReplyBuf) -> Outcome {
+    let (started, work_began) = (Instant::now(), core.latency.work_time());
+    let mark = reply.mark();
+    let reply_before = reply.len();
+    let Call { id, db, command, origin, in_exec, woken } = call;
+    let now_ms = core.now_ms;
+    migration::before_run(core, db, command, args);
+    let result = (command.handler)(
+        &mut Ctx { core, reply, client: id, db, now_ms, command, args, origin, in_exec, woken },
+        args,
+    );
+    core.collect_expired();
+    let took = core.latency.took(work_began, started.elapsed());
+    let outcome = settle(core, call, args, result, took, (mark, reply_before), reply);
+    if origin == Origin::Client {
+        core.note_read(id, command, args);
+    }
+    let source = if core.scripts.running.is_some() { Source::Script } else { Source::Client(id) };
+    core.show_to_monitors(source, db, command, args);
+    outcome
+}
+
+/// Counts a command that has run, with the time that it took; writes the error if there is one.
+/// `before` is where its reply begins, and how many bytes stood before it.
+fn settle(
+    core: &mut Core,
+    call: Call,
+    args: &[&[u8]],
+    result: Result<Outcome, CommandError>,
+    took: Duration,
+    (mark, reply_before): (Mark, usize),
+    reply: &mut ReplyBuf,
+) -> Outcome {
+    const LONG: Duration = Duration::from_millis(1);
+    let Call { id, command, in_exec, .. } = call;
+    let began_ms = core.now_ms;
+    if took >= LONG && !in_exec {
+        // What comes next in this turn, and clients that this has woken, must not live in the past.
+        core.now_ms = clock::unix_ms() as i64;
+    }
+    // A command that begins to wait, or goes on waiting, is counted when its wait ends.
+    let waits = !in_exec && matches!(result, Ok(Outcome::Block(_) | Outcome::BlockAs(..)));
+    core.shared.stats.commands.add(u64::from(!waits));
+    let tracks = core.latency.tracks;
+    let count = core.observed.of(command);
+    if waits {
+        count.nanos += took.as_nanos() as u64;
+    } else {
+        count.ran(took, tracks);
+    }
+    core.latency.note_command(command, core.now_ms, took);
+    let outcome = match result {
+        Ok(outcome) => outcome,
+        Err(error) => {
+            count.failed += 1;
+            reply.truncate(mark);
+            reply.error(error.as_str());
+            core.shared.stats.error_replies.add(1);
+            core.observed.error(error.as_str());
+            Outcome::Done
+        }
+    };
+    let reply_bytes = reply.len().saturating_sub(reply_before);
+    accounting::note(core, call, args, took, reply_bytes);
+    if core.latency.is_slow(took) && !command.flags.has(Flags::SKIP_SLOWLOG) {
+        let (address, name) = match core.clients.get(id) {
+            Some(client) => (client.address.clone(), client.name.clone()),
+            None => (String::new(), Vec::new()),
+        };
+        let args = latency::redacted(command, args);
+        core.latency.add(began_ms / 1000, took, &args, &address, &name);
+    }
+    outcome
+}
+
+/// Keeps a place in the client's output for a reply that comes later.
+pub fn place_promise(core: &mut Core, id: ClientId, token: AnswerToken, reply: &mut ReplyBuf) {
+    let after = core.reply_after();
+    let Some(client) = core.clients.get_mut(id) else { return };
+    let (bytes, values) = reply.take_parts();
+    client.output.put_open_with(bytes, values, after);
+    client.output.promise(token);
+    client.promised += 1;
+}
+
+/// What a blocked command gets where it must not wait, or when its time is over.
+pub fn write_timeout_reply(kind: TimeoutReply, reply: &mut ReplyBuf) {
+    match kind {
+        TimeoutReply::Null => reply.null(),
+        TimeoutReply::NullArray => reply.null_array(),
+    }
+}
+
+/// Runs a request of a stream (see [`Core::apply_replicated`]). Gives the slot of its keys.
+pub(crate) fn replay(
+    core: &mut Core,
+    id: ClientId,
+    origin: Origin,
+    args: &[&[u8]],
+) -> Option<Slot> {
+    match replay_with(core, id, origin, args, |_, _| true) {
+        Ok(slot) => slot,
+        Err(error) => {
+            let name = String::from_utf8_lossy(args.first().unwrap_or(&&b""[..])).into_owned();
+            tracing::warn!(
+                "== CRITICAL == This replica is sending an error to its master: '{}' after \
+                 processing the command '{name}'",
+                error.as_str()
+            );
+            core.shared.stats.stream_errors.add(1);
+            let ends = core.config.text(Name::PropagationErrorBehavior) != "ignore";
+            if ends && core.config.yes(Name::ReplicaReadOnly) {
+                tracing::error!("This replica ends, as `propagation-error-behavior` says.");
+                shutdown::give_way(core);
+            }
+            None
+        }
+    }
+}
+
+/// Runs a request of the append-only file; an error means that the file holds what this node
+/// cannot run.
+pub(crate) fn replay_checked(
+    core: &mut Core,
+    id: ClientId,
+    args: &[&[u8]],
+) -> Result<(), CommandError> {
+    replay_with(core, id, Origin::Load, args, |_, _| true).map(|_| ())
+}
+
+/// Runs a request about slots that come from another node; gives the slot of its keys.
+pub(crate) fn replay_imported(
+    core: &mut Core,
+    id: ClientId,
+    slots: &SlotSet,
+    args: &[&[u8]],
+) -> Result<Option<Slot>, CommandError> {
+    replay_with(core, id, Origin::Load, args, |command, slot| match slot {
+        Some(slot) => slots.contains(slot),
+        None => command.name == "select",
+    })
+}
+
+fn replay_with(
+    core: &mut Core,
+    id: ClientId,
+    origin: Origin,
+    args: &[&[u8]],
+    admits: impl FnOnce(&Command, Option<Slot>) -> bool,
+) -> Result<Option<Slot>, CommandError> {
+    // A primary of another kind sends what its clients said.
+    let translated = core.config.renamed.translated(args).unwrap_or_default();
+    let args = translated.as_deref().unwrap_or(args);
+    let command = checks::find(args)?;
+    let slot = match command.first_key().and_then(|at| args.get(at)) {
+        Some(key) if command.is_plain => core.store.attend(key),
+        _ if core.is_cluster() => checks::first_slot(command, args),
+        _ => None,
+    };
+    if !admits(command, slot) {
+        return Err(CommandError::new("ERR this is not about the slots on their way"));
+    }
+    let in_multi = core.clients.get(id).is_some_and(|client| client.multi.is_some());
+    if in_multi && !checks::ends_queueing(command) {
+        queue(core, id, command, command.flags, args);
+        return Ok(slot);
+    }
+    let db = core.clients.get(id).map_or(0, |client| client.db);
+    let mut reply = ReplyBuf::default();
+    core.current_slot = slot;
+    run(core, Call { id, db, command, origin, in_exec: false, woken: false }, args, &mut reply);
+    core.end_unit();
+    match reply.as_bytes() {
+        [b'-', text @ ..] => {
+            let text = String::from_utf8_lossy(text);
+            Err(CommandError::text(text.trim_end()))
+        }
+        _ => Ok(slot),
+    }
+}

@@ -1,0 +1,56 @@
+//! What a command that has run cost: its bytes, for the logs of large ones, and all of it for the
+//! slot of its keys.
+//!
+//! Not known here: how long is slow (see `latency`).
+
+use std::time::Duration;
+
+use super::Call;
+use super::spec::Flags;
+use crate::commands::Origin;
+use crate::engine::core::Core;
+use crate::engine::stats::command_log::{Large, request_bytes};
+use crate::engine::stats::latency;
+use crate::engine::stats::slot_stats::Counters;
+
+/// Notes a command of a client; what a script runs is part of the script, and in a transaction
+/// EXEC's time and reply are those of all.
+pub(super) fn note(
+    core: &mut Core,
+    call: Call,
+    args: &[&[u8]],
+    took: Duration,
+    reply_bytes: usize,
+) {
+    if call.origin != Origin::Client || core.scripts.running.is_some() {
+        return;
+    }
+    let bytes = request_bytes(args);
+    if core.command_log.wants(Large::Request, bytes) {
+        add(core, call, args, Large::Request, bytes);
+    }
+    if !call.in_exec && core.command_log.wants(Large::Reply, reply_bytes) {
+        add(core, call, args, Large::Reply, reply_bytes);
+    }
+    if core.slot_stats.is_on()
+        && let Some(slot) = core.current_slot
+    {
+        let of_unit = |number: u64| if call.in_exec { 0 } else { number };
+        let more = Counters {
+            cpu_us: of_unit(took.as_micros() as u64),
+            bytes_in: bytes as u64,
+            bytes_out: of_unit(reply_bytes as u64),
+        };
+        core.slot_stats.add(slot, more);
+    }
+}
+
+fn add(core: &mut Core, call: Call, args: &[&[u8]], kind: Large, bytes: usize) {
+    if call.command.flags.has(Flags::SKIP_SLOWLOG) {
+        return;
+    }
+    let args = latency::redacted(call.command, args);
+    let client = core.clients.get(call.id).map(|client| (&*client.address, &*client.name));
+    let at_s = core.now_ms / 1000;
+    core.command_log.add(kind, at_s, bytes, &args, client.unwrap_or_default());
+}

@@ -1,0 +1,124 @@
+//! Commands that must wait before they run, so that memory stays bounded and no key changes while
+//! it is on its way.
+//!
+//! ```text
+//!   a key is on its way to another node      -> whoever would write it
+//!   old values that a snapshot still needs   -> whoever would add to them, when they are too many
+//!   keys that cannot make room because of it -> whoever needs memory, while it is short
+//!   effects that the disk has not taken      -> whoever would add to them, when they are too many
+//!   the first base of the append-only file   -> whoever would write what must be durable
+//!   a large string that others read, too     -> whoever would change it and copy it for that
+//!   a host name that is being looked up      -> whoever would listen there (CONFIG SET)
+//! ```
+//!
+//! The client waits, the core never does: the event loop tries again each turn, and whatever
+//! changes the matter (an encoder's answer, a disk's, the tick of the clock) brings a turn about.
+//! On a replica the stream of the primary waits, by not being read.
+//! Not known here: how the reasons come to an end.
+
+use super::keys;
+use super::spec::{Command, Flags, KeyUse};
+use crate::engine::clients::ClientId;
+use crate::engine::clients::listeners::awaits_lookup;
+use crate::engine::core::Core;
+use crate::engine::migration;
+use crate::engine::persistence::{self, snapshot};
+
+/// True when the command must be tried again later.
+pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
+    migration::must_wait(core, id, command, args)
+        || must_not_add(core, id, command, args)
+        || needs_lookup(core, id, command, args)
+}
+
+fn needs_lookup(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
+    match core.clients.get(id).and_then(|client| client.multi.as_ref()) {
+        Some(multi) if command.name == "exec" => {
+            multi.queued.iter().any(|(command, args)| awaits_lookup(core, command, args))
+        }
+        Some(_) => false,
+        None => awaits_lookup(core, command, args),
+    }
+}
+
+/// True when the stream of the primary must not be applied for now.
+pub fn must_stream_wait(core: &Core) -> bool {
+    persistence::is_backlogged(core) || snapshot::is_crowded(core)
+}
+
+fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
+    let backlogged = persistence::holds_writers(core);
+    if !backlogged && !snapshot::is_crowded(core) {
+        return false;
+    }
+    let Some(client) = core.clients.get(id) else { return false };
+    let adds = |command: &Command, args: &[&[u8]]| {
+        if !command.is_write() && !runs_a_script(command) {
+            return false;
+        }
+        let needs_memory = command.flags.has(Flags::DENYOOM) || runs_a_script(command);
+        let mut hit = backlogged || (core.memory.is_held_up && needs_memory);
+        keys::visit(command, args, |at, _| {
+            hit |= args.get(at).is_some_and(|key| core.store.is_unsaved(client.db, key));
+        });
+        hit
+    };
+    match &client.multi {
+        Some(multi) if command.name == "exec" => multi.queued.iter().any(|(command, args)| {
+            adds(command, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        }),
+        // What only joins a transaction writes nothing yet.
+        Some(_) => false,
+        None => adds(command, args),
+    }
+}
+
+/// True when a command would first copy a large string as a whole: that is done in slices while it
+/// waits. Scripts and transactions copy it at once.
+pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+    let changes_in_place = match command.name {
+        "append" | "setrange" | "setbit" => true,
+        "bitfield" => {
+            let mut writes = false;
+            keys::visit(command, args, |_, usage| writes = usage == KeyUse::ReadWrite);
+            writes
+        }
+        _ => false,
+    };
+    changes_in_place && args.get(1).is_some_and(|key| core.store.must_copy(db, key))
+}
+
+/// A script may write the keys that it names.
+pub(crate) fn runs_a_script(command: &Command) -> bool {
+    matches!(command.name, "eval" | "evalsha" | "fcall")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::core::tests::{connect, core, say};
+    use holdfast_store::{CutFilter, StringValue};
+
+    #[test]
+    fn who_changes_a_large_string_waits_while_it_is_copied_for_those_who_read_it() {
+        let mut core = core();
+        let (id, _other) = connect(&mut core);
+        let large = StringValue::raw(vec![b'x'; 10 << 20]);
+        let reader = large.clone();
+        core.store.insert(0, b"k", large.into(), None, core.now_ms);
+        for cut in [false, true] {
+            core.store.copy_on(4 << 20, core.now_ms);
+            if cut {
+                core.store.begin_cut(CutFilter::All);
+            }
+            say(&mut core, id, &["APPEND", "k", "y"]);
+            assert!(core.clients.get(id).unwrap().paused);
+            while std::mem::take(&mut core.clients.get_mut(id).unwrap().paused) {
+                core.store.copy_on(4 << 20, core.now_ms);
+                crate::engine::dispatch::go_on(&mut core, id);
+            }
+            assert_eq!(core.clients.get(id).unwrap().output.len(), ":10485761\r\n".len());
+            core.clients.get_mut(id).unwrap().output.clear();
+        }
+        assert_eq!(reader.len(), 10 << 20);
+    }
+}

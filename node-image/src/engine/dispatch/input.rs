@@ -1,0 +1,264 @@
+//! From the bytes that a client has sent to its requests, one after the other.
+//!
+//! Not known here: sockets, and whether a request may run.
+
+use holdfast_wire::resp::ReplyBuf;
+use holdfast_wire::resp::request::{Ahead, Limits, Parser, Step};
+
+use super::fast_path::{Lane, Passed};
+use super::{Ran, checks, close_reply, open_reply, prefetch, run_request};
+use crate::config::Name;
+use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::core::Core;
+
+/// Requests of one client that are run in one go, before others have their turn.
+const BATCH_MAX: usize = 1000;
+
+/// Bytes of replies after which a client's batch ends, so that they can leave first; with so many
+/// that wait for a client without a limit of its own, its further requests wait too.
+const BATCH_REPLY_BYTES_MAX: usize = 1024 * 1024;
+
+/// Runs some of the requests that a client has sent; more of them have their turn later. A client
+/// that sends nothing more ends with the last of its replies, unless it would have to wait for
+/// others to get further ones.
+pub(crate) fn go_on(core: &mut Core, id: ClientId) {
+    let has_backlog = run_input(core, id);
+    if let Some(client) = core.clients.get_mut(id) {
+        client.has_backlog = has_backlog;
+    }
+    if has_backlog {
+        core.to_resume.push(id);
+        return;
+    }
+    let has_gone = core.clients.get(id).is_some_and(|client| client.half_closed);
+    if has_gone && core.replication.waits.holds_for_ever(id) {
+        core.close(id);
+        return;
+    }
+    // Promised replies and held back requests come back to here.
+    let ends = |client: &Client| client.half_closed && client.promised == 0 && !client.held_back;
+    if core.clients.get(id).is_some_and(ends) {
+        core.close_after_reply(id);
+    }
+}
+
+/// Runs the requests that a client has sent, until one must wait. Gives true when more whole
+/// requests may be left.
+fn run_input(core: &mut Core, id: ClientId) -> bool {
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    if client.is_waiting() || client.close_after_reply || client.close_now {
+        return false;
+    }
+    if holds_back(core, id) {
+        return false;
+    }
+    let now_ms = core.now_ms;
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    client.active_ms = now_ms;
+    let (input, parser) = client.take_input();
+    let start = client.input_start;
+    let reply = open_reply(core, id);
+    core.executing = Some(id);
+    let mut batch = Batch {
+        id,
+        input: &input,
+        parser,
+        at: start,
+        reply,
+        ahead: std::mem::take(&mut core.read_ahead),
+        lane: Lane::new(),
+    };
+    let more = batch.run(core);
+    batch.lane.leave(core, id);
+    let Batch { at, reply, parser, mut ahead, .. } = batch;
+    ahead.clear();
+    core.read_ahead = ahead;
+    core.executing = None;
+    close_reply(core, id, reply);
+    if let Some(client) = core.clients.get_mut(id) {
+        client.put_back(input, at, parser);
+        prefetch::compact(&mut client.input, &mut client.input_start);
+    }
+    more
+}
+
+/// The requests of one client on their way.
+struct Batch<'a> {
+    id: ClientId,
+    input: &'a [u8],
+    parser: Parser,
+    /// What lies before it is done with.
+    at: usize,
+    reply: ReplyBuf,
+    ahead: Ahead,
+    lane: Lane,
+}
+
+impl Batch<'_> {
+    fn run(&mut self, core: &mut Core) -> bool {
+        let waiting = self.reply.len();
+        for count in 0.. {
+            if self.reply.is_over() {
+                return false;
+            }
+            if count == BATCH_MAX || self.reply.len() > waiting + BATCH_REPLY_BYTES_MAX {
+                return true;
+            }
+            if self.ahead.is_empty() && !self.read_ahead(core) {
+                return false;
+            }
+            let ran = match self.ahead.give() {
+                Some((ranges, end)) => {
+                    let (input, id) = (self.input, self.id);
+                    let passed = with_args(input, ranges, |args| {
+                        self.lane.pass(core, id, args, &mut self.reply)
+                    });
+                    if passed != Passed::No {
+                        self.at = end;
+                        if passed == Passed::Yes && core.pushed_to_executing.is_empty() {
+                            continue;
+                        }
+                        Ran::Yes
+                    } else {
+                        let ran = with_args(input, ranges, |args| {
+                            run_request(core, id, args, &mut self.reply)
+                        });
+                        self.at = if ran == Ran::Paused { self.at } else { end };
+                        ran
+                    }
+                }
+                None => match self.parse(core) {
+                    Some(ran) => ran,
+                    None => return false,
+                },
+            };
+            if !core.pushed_to_executing.is_empty() {
+                self.reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+            }
+            if !self.may_go_on(core, ran) {
+                return false;
+            }
+        }
+        false
+    }
+
+    /// Reads whole requests ahead, if the client may send any of any size; false without a client.
+    fn read_ahead(&mut self, core: &mut Core) -> bool {
+        let Some(client) = core.clients.get(self.id) else { return false };
+        if self.parser.is_fresh() && checks::is_admitted(core, client) {
+            let limits = limits_of(core, client);
+            let db = client.db;
+            prefetch::read(core, db, self.input, self.at, &limits, &mut self.ahead);
+        }
+        true
+    }
+
+    /// A request that comes in pieces, is typed by hand, is a mistake, or comes before its client
+    /// is authenticated. `None` when it is not here as a whole.
+    fn parse(&mut self, core: &mut Core) -> Option<Ran> {
+        let id = self.id;
+        self.lane.leave(core, id);
+        let limits = limits_of(core, core.clients.get(id)?);
+        match self.parser.next(self.input, self.at, &limits) {
+            Ok(Step::Incomplete) => None,
+            Ok(Step::Request { end }) => {
+                // A large request comes in pieces. The lane spares it the copies for an effect log
+                // that nobody reads.
+                let ran = with_args(self.input, self.parser.args(), |args| {
+                    match self.lane.pass(core, id, args, &mut self.reply) {
+                        Passed::No => run_request(core, id, args, &mut self.reply),
+                        Passed::Yes | Passed::Look => Ran::Yes,
+                    }
+                });
+                self.at = if ran == Ran::Paused { self.at } else { end };
+                Some(ran)
+            }
+            Ok(Step::Inline { words, end }) => {
+                let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+                let ran = run_request(core, id, &args, &mut self.reply);
+                self.at = if ran == Ran::Paused { self.at } else { end };
+                Some(ran)
+            }
+            Err(error) => {
+                tracing::debug!("a client sent what is no request: {error}");
+                self.reply.error(&format!("ERR {error}"));
+                core.shared.stats.error_replies.add(1);
+                core.observed.error("ERR");
+                core.close_after_reply(id);
+                Some(Ran::Yes)
+            }
+        }
+    }
+
+    /// Whether the next request may run at once.
+    fn may_go_on(&mut self, core: &mut Core, ran: Ran) -> bool {
+        let Some(client) = core.clients.get_mut(self.id) else { return false };
+        if ran == Ran::Paused {
+            client.paused = true;
+            core.paused.push(self.id);
+            return false;
+        }
+        if client.is_waiting() || client.close_after_reply || client.close_now {
+            return false;
+        }
+        // What was read ahead was read for an authenticated client.
+        let admitted =
+            core.clients.get(self.id).is_some_and(|client| checks::is_admitted(core, client));
+        if !admitted {
+            self.ahead.clear();
+        }
+        true
+    }
+}
+
+/// Calls with the arguments that lie at these places. Most requests have few: those need no
+/// allocation.
+pub(super) fn with_args<R>(
+    input: &[u8],
+    ranges: &[std::ops::Range<usize>],
+    call: impl FnOnce(&[&[u8]]) -> R,
+) -> R {
+    const FEW: usize = 8;
+    let arg = |range: &std::ops::Range<usize>| input.get(range.clone()).unwrap_or_default();
+    if ranges.len() <= FEW {
+        let mut few: [&[u8]; FEW] = [&[]; FEW];
+        for (place, range) in few.iter_mut().zip(ranges) {
+            *place = arg(range);
+        }
+        call(few.get(..ranges.len()).unwrap_or_default())
+    } else {
+        let all: Vec<&[u8]> = ranges.iter().map(arg).collect();
+        call(&all)
+    }
+}
+
+fn limits_of(core: &Core, client: &Client) -> Limits {
+    if checks::is_admitted(core, client) {
+        Limits::authenticated(core.config.size(Name::ProtoMaxBulkLen))
+    } else {
+        Limits::UNAUTHENTICATED
+    }
+}
+
+/// A client that does not read its replies gets no more of them for now. Where a limit says how
+/// much may wait, it is the limit that ends it. What waits for a replica is the stream, and its
+/// acknowledgements are not answered.
+fn holds_back(core: &mut Core, id: ClientId) -> bool {
+    let has_limit = core.config.int(Name::MaxmemoryClients) != 0
+        || core.config.output_limit("normal") != (0, 0, 0);
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    let full = client.output.len() > BATCH_REPLY_BYTES_MAX;
+    client.held_back = full && !has_limit && client.kind == ClientKind::Normal;
+    client.held_back
+}
+
+/// The client's replies have left: its requests may go on.
+pub(crate) fn let_go_on(core: &mut Core, id: ClientId) {
+    if let Some(client) = core.clients.get_mut(id)
+        && client.held_back
+        && client.output.len() <= BATCH_REPLY_BYTES_MAX
+    {
+        client.held_back = false;
+        core.to_resume.push(id);
+    }
+}

@@ -1,0 +1,56 @@
+//! What a script or a function says of itself stands for what its command could say.
+//!
+//! EVAL may write, or may not: nobody knows. A script whose first line has flags says it, and a
+//! function always does; so it is known before it runs whether it waits in a pause of writes, joins
+//! a transaction that writes, or may run on a replica. Not known here: what is refused because of
+//! it.
+
+use super::spec::{Command, Flags, Group};
+use crate::engine::core::Core;
+use crate::lua::shebang::{self, ScriptFlags};
+
+/// The facts about a request: those of its command, or of what the command would run.
+pub(super) fn flags(core: &Core, command: &Command, args: &[&[u8]]) -> Flags {
+    if command.group != Group::Scripting {
+        return command.flags;
+    }
+    let what = args.get(1).copied().unwrap_or_default();
+    let said = match (command.container, command.name) {
+        ("", "eval" | "eval_ro") => shebang::of_script(what).ok().map(|head| head.flags),
+        ("", "evalsha" | "evalsha_ro") => core.scripts.flags(what),
+        ("", "fcall" | "fcall_ro") => core.functions.flags(what),
+        _ => None,
+    };
+    match said {
+        Some(said) if !said.has(ScriptFlags::UNSAID) => with(command.flags, said),
+        _ => command.flags,
+    }
+}
+
+fn with(flags: Flags, said: ScriptFlags) -> Flags {
+    const OPEN: Flags =
+        Flags::STALE.and(Flags::DENYOOM).and(Flags::WRITE).and(Flags::MAY_REPLICATE);
+    let mut flags = Flags(flags.0 & !OPEN.0);
+    if !said.has(ScriptFlags::NO_WRITES) {
+        flags = flags.and(Flags::WRITE);
+        if !said.has(ScriptFlags::ALLOW_OOM) {
+            flags = flags.and(Flags::DENYOOM);
+        }
+    }
+    if said.has(ScriptFlags::ALLOW_STALE) { flags.and(Flags::STALE) } else { flags }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_function_that_says_nothing_writes_and_needs_memory_and_a_primary() {
+        let flags = with(Flags::STALE.and(Flags::MAY_REPLICATE), ScriptFlags::default());
+        assert_eq!(flags, Flags::WRITE.and(Flags::DENYOOM));
+        let flags = with(Flags::NOSCRIPT, ScriptFlags::ALLOW_OOM);
+        assert_eq!(flags, Flags::WRITE.and(Flags::NOSCRIPT));
+        let reads = ScriptFlags(ScriptFlags::NO_WRITES.0 | ScriptFlags::ALLOW_STALE.0);
+        assert_eq!(with(Flags::MAY_REPLICATE, reads), Flags::STALE);
+    }
+}

@@ -1,0 +1,224 @@
+//! Commands that waited for keys run again.
+//!
+//! A unit of work may touch keys that clients wait for. Once it is over, those clients' commands
+//! are run again, the one that waited longest first, each as a unit of its own; what they touch may
+//! wake others. A command that still finds nothing keeps its place, and those behind it in its lane
+//! are not run. Not known here: what the commands do.
+
+use holdfast_cluster::{Access, Down, Presence, Route};
+use holdfast_store::Value;
+use holdfast_wire::resp::{Mark, ReplyBuf};
+use holdfast_wire::slot::key_slot;
+
+use super::{Call, close_reply, open_reply, run, write_timeout_reply};
+use crate::commands::{CommandError, Origin, Outcome};
+use crate::engine::acl;
+use crate::engine::clients::ClientId;
+use crate::engine::clients::blocked::Lane;
+use crate::engine::core::Core;
+
+/// A client that loops (its own push wakes a client whose command wakes another one ...) ends by
+/// itself, since each woken command takes an element away; this only bounds defects.
+const ROUNDS_MAX: usize = 1_000_000;
+
+/// Runs the commands that wait for keys touched so far.
+pub fn serve_touched(core: &mut Core) {
+    if core.blocked.is_empty() {
+        return;
+    }
+    for _ in 0..ROUNDS_MAX {
+        let Some(key) = core.blocked.pop_touched() else { return };
+        let mut exhausted = None;
+        loop {
+            let next = core.blocked.waiters_of(&key, exhausted.clone()).next();
+            let Some((lane, id)) = next.map(|(lane, id)| (lane.clone(), id)) else { break };
+            if !serve(core, id, &lane, &key) {
+                exhausted = Some(lane);
+            }
+        }
+    }
+}
+
+/// Offers a key to the first client of a lane. True when the client waits no longer.
+fn serve(core: &mut Core, id: ClientId, lane: &Lane, (db, key): &(usize, Vec<u8>)) -> bool {
+    let value = core.store.get_quietly(*db, key, core.now_ms);
+    let is_absent = value.is_none();
+    // Run for an empty key, a command could take from another of its keys, out of turn.
+    let is_worth_running = match lane {
+        Lane::List => matches!(value, Some(Value::List(_))),
+        Lane::SortedSet => matches!(value, Some(Value::SortedSet(_))),
+        Lane::Stream | Lane::Group(_) => true,
+    };
+    // The key may have expired just now.
+    core.end_unit();
+    if !is_worth_running {
+        return false;
+    }
+    if core.clients.get(id).is_some_and(|client| client.close_now) {
+        // What it took would be lost with its connection.
+        forget(core, id);
+        return true;
+    }
+    if is_absent && let Some(error) = redirection_of_migrated(core, id, key) {
+        return unblock(core, id, Some(&error));
+    }
+    run_again(core, id)
+}
+
+/// Where a client must go whose key has just left a slot that is marked MIGRATING.
+fn redirection_of_migrated(core: &Core, id: ClientId, key: &[u8]) -> Option<CommandError> {
+    if !core.is_cluster() || core.routing.migrating_to(key_slot(key)).is_none() {
+        return None;
+    }
+    let blocked = core.clients.get(id)?.blocked.as_ref()?;
+    let is_here = |key: &Vec<u8>| {
+        core.store.entry_bytes(blocked.db, key).is_some() || core.migrations.locks.is_suspect(key)
+    };
+    let presence = match blocked.block.keys.as_slice() {
+        [_] if core.migrations.locks.is_suspect(key) => Presence::All,
+        keys if keys.iter().any(is_here) => Presence::Some,
+        _ => Presence::None,
+    };
+    redirection(core, id, presence)
+}
+
+/// The error for a blocked client that this node cannot serve, given which of its keys are here.
+fn redirection(core: &Core, id: ClientId, presence: Presence) -> Option<CommandError> {
+    let client = core.clients.get(id)?;
+    let blocked = client.blocked.as_ref()?;
+    let slot = key_slot(blocked.block.keys.first()?);
+    let access = Access {
+        // Without ASKING it would not have begun to wait for a slot that is being imported.
+        asking: true,
+        readonly_client: client.readonly,
+        write: blocked.command.is_write(),
+        ..Access::default()
+    };
+    let route = if core.routing.ok {
+        core.routing.route(slot, access, || presence)
+    } else {
+        // Even where reads are allowed: the write that it waits for is not.
+        Route::Down(Down::Cluster)
+    };
+    route.error(slot, client.door()).map(CommandError::text)
+}
+
+/// The routing has changed: a client that waits for a slot that went elsewhere would wait for ever.
+pub(crate) fn redirect_blocked(core: &mut Core) {
+    let redirected = |id| Some((id, redirection(core, id, Presence::All)?));
+    let astray: Vec<_> = core.blocked.clients().filter_map(redirected).collect();
+    for (id, error) in astray {
+        unblock(core, id, Some(&error));
+    }
+}
+
+/// Like [`serve_touched`], from within the batch of a client whose reply buffer is taken out: it
+/// is put back for that time, since the client itself may be among those that are served. True
+/// when there was something to serve.
+pub(super) fn serve_touched_within(core: &mut Core, id: ClientId, reply: &mut ReplyBuf) -> bool {
+    // What a script has touched so far is served when it is over.
+    if !core.blocked.has_touched() || core.scripts.running.is_some() {
+        return false;
+    }
+    close_reply(core, id, std::mem::take(reply));
+    let executing = core.executing.take();
+    serve_touched(core);
+    core.executing = executing;
+    *reply = open_reply(core, id);
+    true
+}
+
+/// True when the client waits no longer.
+fn run_again(core: &mut Core, id: ClientId) -> bool {
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    let Some(blocked) = client.blocked.take() else { return false };
+    let args: Vec<&[u8]> = blocked.args.iter().map(Vec::as_slice).collect();
+    let (db, command) = (blocked.db, blocked.command);
+    core.current_slot =
+        if core.is_cluster() { super::checks::first_slot(command, &args) } else { None };
+    // Rights may have gone while it waited.
+    if let Err(denied) = acl::check(core, id, command, &args, "toplevel") {
+        let error = acl::refusal(denied, command);
+        if let Some(client) = core.clients.get_mut(id) {
+            client.blocked = Some(blocked);
+        }
+        return unblock(core, id, Some(&error));
+    }
+    let mut reply = open_reply(core, id);
+    let mark = reply.mark();
+    let call = Call { id, db, command, origin: Origin::Client, in_exec: false, woken: true };
+    let executing = core.executing.replace(id);
+    let outcome = run(core, call, &args, &mut reply);
+    core.executing = executing;
+    drop_unanswered(core, id, mark, &mut reply);
+    reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+    core.end_unit();
+    close_reply(core, id, reply);
+    if let Outcome::Block(_) | Outcome::BlockAs(..) = outcome {
+        // Its place in the queues has not been given up.
+        if let Some(client) = core.clients.get_mut(id) {
+            client.blocked = Some(blocked);
+        }
+        return false;
+    }
+    core.blocked.remove(id, db, &blocked.block.keys, blocked.block.deadline_ms);
+    core.to_resume.push(id);
+    true
+}
+
+/// Clients whose time is over get their timeout reply.
+pub fn expire_blocked(core: &mut Core) {
+    while let Some(id) = core.blocked.next_expired(core.now_ms) {
+        if !unblock(core, id, None) {
+            return;
+        }
+    }
+}
+
+/// Number of clients whose command waits for keys, replicas or files.
+pub fn count_waiting(core: &Core) -> usize {
+    core.blocked.len() + core.replication.waits.count()
+}
+
+/// Ends a client's waiting: with an error, or as if its time were over. False when it did not
+/// wait.
+pub fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> bool {
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    let Some(blocked) = client.blocked.take() else { return false };
+    core.blocked.remove(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
+    let mut reply = open_reply(core, id);
+    let mark = reply.mark();
+    let count = core.observed.of(blocked.command);
+    count.calls += 1;
+    count.failed += u64::from(error.is_some());
+    core.shared.stats.commands.add(1);
+    match error {
+        Some(error) => {
+            reply.error(error.as_str());
+            core.shared.stats.error_replies.add(1);
+            core.observed.error(error.as_str());
+        }
+        None => write_timeout_reply(blocked.block.timeout_reply, &mut reply),
+    }
+    drop_unanswered(core, id, mark, &mut reply);
+    close_reply(core, id, reply);
+    core.to_resume.push(id);
+    true
+}
+
+/// Takes back what a client must not hear that began to wait while its replies were off.
+fn drop_unanswered(core: &Core, id: ClientId, mark: Mark, reply: &mut ReplyBuf) {
+    if core.clients.get(id).is_some_and(|client| client.waits_unanswered) {
+        reply.truncate(mark);
+    }
+}
+
+/// A client that goes leaves its queues.
+pub(crate) fn forget(core: &mut Core, id: ClientId) {
+    if let Some(blocked) = core.clients.get_mut(id).and_then(|client| client.blocked.take()) {
+        core.blocked.remove(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests;

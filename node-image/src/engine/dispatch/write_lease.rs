@@ -1,0 +1,236 @@
+//! The leave to acknowledge writes, as the core sees it.
+//!
+//! The bus thread asks the voters and shows here until when this node may acknowledge; the core
+//! looks at each turn's begin and before each reply of a turn goes out. While leave is missing,
+//! writes wait like in a pause (no client loses anything, and with it they go on), and replies that
+//! may speak of writes are withheld: these may be lost to a successor, so nobody may hear that they
+//! are safe. Such are all replies of a turn that wrote, also those that leave in a later one,
+//! because the disk or their reader was slow, and what WAIT and WAITAOF tell.
+//!
+//! A turn may last long, and the bus thread may follow a successor meanwhile. So the core believes
+//! that leave is not needed any more only by a message, which comes behind the one that tells of
+//! the successor:
+//!
+//!   bus:   leave ends (at once) ─ others hear of it ─ Role ─ Leave { is_needed: false }
+//!   core:  ... the old turn: replies withheld ......... their clients are cut off ─ a replica
+//!
+//! Not known here: who grants it (`cluster/src/lease.rs`).
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use holdfast_cluster::{Lease, Millis};
+
+use crate::engine::clients::{ClientId, ClientKind};
+use crate::engine::core::Core;
+
+/// What the bus thread shows.
+#[derive(Debug)]
+pub struct Leave {
+    until_ms: AtomicU64,
+    held_at_end: AtomicBool,
+}
+
+impl Default for Leave {
+    fn default() -> Self {
+        Leave { until_ms: AtomicU64::new(u64::MAX), held_at_end: AtomicBool::new(false) }
+    }
+}
+
+impl Leave {
+    /// Shows what the cluster value said. What the core must be told, if anything: whether leave is
+    /// needed at all, when that is new, or when leave that was missing before `now` is there.
+    pub(crate) fn show(&self, lease: Lease, now: Millis) -> Option<bool> {
+        let until_ms = match lease {
+            Lease::Off => u64::MAX,
+            Lease::Until(moment) => moment.0,
+        };
+        let is_needed = until_ms != u64::MAX;
+        let before = self.until_ms.swap(until_ms, Relaxed);
+        let is_news = is_needed != (before != u64::MAX);
+        let comes = before <= now.0 && lease.allows(now);
+        (is_news || comes).then_some(is_needed)
+    }
+
+    /// Another node serves instead of this one, or is about to: nothing more is acknowledged.
+    pub(crate) fn end(&self, now: Millis) {
+        let before = self.until_ms.load(Relaxed);
+        if before != u64::MAX {
+            self.held_at_end.store(now.0 < before, Relaxed);
+            self.until_ms.store(0, Relaxed);
+        }
+    }
+
+    /// True when this node may acknowledge writes at that moment.
+    pub(crate) fn allows(&self, now_ms: u64) -> bool {
+        now_ms < self.until_ms.load(Relaxed)
+    }
+}
+
+/// What the core keeps about it.
+#[derive(Debug, Default)]
+pub struct Waiting {
+    /// Writes are acknowledged by leave alone, as far as the core has heard.
+    is_needed: bool,
+    /// Clients whose replies must not go out before there is leave again.
+    withheld: Vec<ClientId>,
+}
+
+/// The bus thread says whether leave is needed. Whether it is there the turn itself looks.
+pub(crate) fn on_news(core: &mut Core, is_needed: bool) {
+    core.leave.is_needed = is_needed;
+}
+
+fn has_leave(core: &Core) -> bool {
+    let leave = &core.shared.leave;
+    match leave.until_ms.load(Relaxed) {
+        u64::MAX => !core.leave.is_needed,
+        until_ms => core.shared.clock.now_ms() < until_ms,
+    }
+}
+
+/// The begin of a turn, after its news: may it write?
+pub(crate) fn on_turn(core: &mut Core) {
+    let leave = has_leave(core);
+    // A primary that hands over keeps its leave for a while, for what it wrote before.
+    let may_write = leave && !(core.leave.is_needed && core.pauses.is_handing_over());
+    // In a cluster that is down, commands hear so instead of waiting.
+    if core.pauses.set_lease(!may_write && core.routing.ok) {
+        core.choose_expiry_rule();
+    }
+    if leave {
+        core.to_flush.append(&mut core.leave.withheld);
+    } else if !core.routing.ok {
+        give_up(core);
+    }
+}
+
+/// True when this turn has written something.
+pub(crate) fn is_writing_turn(core: &Core) -> bool {
+    core.log.end() != core.turn_began_at
+}
+
+/// Whether a client's replies may go out now; if not, they are withheld. It is asked anew for each:
+/// the process may have stood still since the one before.
+pub(crate) fn lets_out(core: &mut Core, id: ClientId) -> bool {
+    let speaks = |core: &Core| core.clients.get(id).is_some_and(|client| client.speaks_of_writes);
+    let may = !(is_writing_turn(core) || speaks(core)) || has_leave(core);
+    if !may {
+        speaks_of_writes(core, id);
+        core.leave.withheld.push(id);
+    }
+    may
+}
+
+/// What waits for this client may say that writes are safe, whenever it leaves.
+pub(crate) fn speaks_of_writes(core: &mut Core, id: ClientId) {
+    if let Some(client) = core.clients.get_mut(id) {
+        client.speaks_of_writes = client.kind == ClientKind::Normal;
+    }
+}
+
+/// Leave will not come any more, or not for long: those who wait for a reply must not hear that
+/// their writes are safe, and learn by the end of their connection that nobody knows.
+pub(crate) fn give_up(core: &mut Core) {
+    for id in std::mem::take(&mut core.leave.withheld) {
+        core.close(id);
+    }
+}
+
+/// This node follows another one. After a hand-over that one has all that was written here; else
+/// nobody knows, and who is still owed a reply is cut off as well.
+pub(crate) fn on_successor(core: &mut Core) {
+    let handed_over = core.pauses.is_handing_over() && core.shared.leave.held_at_end.load(Relaxed);
+    if !core.leave.is_needed || handed_over {
+        return;
+    }
+    let owed = core.clients.iter().filter(|client| client.speaks_of_writes);
+    let owed: Vec<ClientId> = owed.map(|client| client.id).collect();
+    owed.into_iter().for_each(|id| core.close(id));
+    give_up(core);
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::{Pause, RoleChange};
+    use holdfast_wire::id::NodeId;
+
+    use super::*;
+    use crate::base::effect_log::EntryKind;
+    use crate::cluster_bus::FromBus;
+    use crate::engine::cluster::on_message;
+    use crate::engine::core::tests::{connect, core};
+
+    #[test]
+    fn the_core_looks_at_once_when_leave_comes_and_not_when_it_is_renewed() {
+        let leave = Leave::default();
+        assert_eq!(leave.show(Lease::Until(Millis(0)), Millis(100)), Some(true), "it is needed");
+        assert!(!leave.allows(100));
+        assert_eq!(leave.show(Lease::Until(Millis(500)), Millis(110)), Some(true), "it comes");
+        assert_eq!(leave.show(Lease::Until(Millis(600)), Millis(210)), None, "it goes on");
+        assert!(leave.allows(599) && !leave.allows(600));
+        assert_eq!(leave.show(Lease::Off, Millis(700)), Some(false), "it is needed no more");
+    }
+
+    /// A core with leave that holds, and a client that hears of a write of this turn.
+    fn writing() -> (Core, ClientId, std::net::TcpStream) {
+        let mut core = core();
+        let (id, other) = connect(&mut core);
+        let now = Millis(core.shared.clock.now_ms());
+        let news = core.shared.leave.show(Lease::Until(now.plus(60_000)), now);
+        on_message(&mut core, FromBus::Leave { is_needed: news.unwrap() });
+        core.turn_began_at = core.log.end();
+        core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
+        core.push(id, b"+OK\r\n");
+        (core, id, other)
+    }
+
+    fn role() -> FromBus {
+        let (id, hostname) = (NodeId([1; 20]), String::new());
+        FromBus::Role(RoleChange::ReplicaOf { id, ip: None, port: 0, hostname, reign: 1 })
+    }
+
+    /// The story: a script wrote and ran for seconds, and meanwhile the bus thread heard of a
+    /// successor. A node that follows needs no leave, so the client was told OK.
+    #[test]
+    fn a_turn_that_outlived_its_primary_acknowledges_nothing() {
+        let (mut core, id, _other) = writing();
+        assert!(lets_out(&mut core, id));
+        let now = Millis(core.shared.clock.now_ms());
+        core.shared.leave.end(now);
+        assert!(!lets_out(&mut core, id));
+        assert_eq!(core.shared.leave.show(Lease::Off, now), Some(false));
+        assert!(!lets_out(&mut core, id), "the core has not heard of the successor");
+        on_message(&mut core, role());
+        on_message(&mut core, FromBus::Leave { is_needed: false });
+        assert!(core.clients.get(id).unwrap().close_now);
+    }
+
+    #[test]
+    fn after_a_hand_over_who_is_owed_a_reply_hears_it() {
+        let (mut core, id, _other) = writing();
+        speaks_of_writes(&mut core, id);
+        let now = Millis(core.shared.clock.now_ms());
+        on_message(&mut core, FromBus::Pause(Pause::Writes { until: now.plus(10_000) }));
+        core.shared.leave.end(now);
+        assert!(!lets_out(&mut core, id));
+        core.shared.leave.show(Lease::Off, now);
+        on_message(&mut core, role());
+        on_message(&mut core, FromBus::Leave { is_needed: false });
+        on_turn(&mut core);
+        assert!(core.to_flush.contains(&id) && lets_out(&mut core, id));
+        assert!(!core.clients.get(id).unwrap().close_now);
+    }
+
+    #[test]
+    fn a_primary_that_hands_over_takes_no_writes_whatever_leave_it_has() {
+        let (mut core, ..) = writing();
+        let mut map = holdfast_cluster::SlotMap::clone(&core.routing);
+        map.ok = true;
+        core.routing = std::sync::Arc::new(map);
+        on_turn(&mut core);
+        assert!(!core.pauses.writes_paused(core.now_ms));
+        on_message(&mut core, FromBus::Pause(Pause::Writes { until: Millis(0) }));
+        on_turn(&mut core);
+        assert!(core.pauses.writes_paused(core.now_ms));
+    }
+}

@@ -1,0 +1,109 @@
+//! `activedefrag`: when keys are moved together, and with how much of the core's time.
+//!
+//! Waste is what the kernel counts beyond `used_memory`. A run begins above the thresholds, and
+//! takes a share of the time that grows with the waste, as in Redis. When a run has gained nothing
+//! the waste is of a kind that cannot be moved, and the next one waits until there is more.
+//! Not known here: which keys lie badly (the store's `defrag.rs`).
+
+use std::fmt::Write as _;
+use std::time::{Duration, Instant};
+
+use holdfast_store::store::Defrag;
+
+use super::memory::kernel_bytes;
+use crate::base::allocator;
+use crate::config::Name;
+use crate::engine::core::Core;
+
+/// The work of one turn.
+const SLICE: Duration = Duration::from_micros(500);
+/// Between two looks at the kernel's count, and from a run's end until its pages are given back.
+const LOOK_MS: i64 = 1000;
+/// Less than this part of the waste is no gain, and no growth.
+const NOTABLE_PART: usize = 16;
+
+/// What a core remembers of it.
+#[derive(Debug, Default)]
+pub struct Defragmentation {
+    run: Option<Defrag>,
+    /// Percent of the time that the run may take.
+    share: i64,
+    next_look_ms: i64,
+    /// In Unix microseconds: at a high share slices are less than a millisecond apart.
+    next_slice_us: i64,
+    /// The waste when the last run began.
+    waste_bytes: Option<usize>,
+    moved: u64,
+    stayed: u64,
+}
+
+impl Defragmentation {
+    /// When there is work again, in Unix milliseconds.
+    pub fn due_ms(&self) -> i64 {
+        if self.run.is_some() { self.next_slice_us / 1000 } else { i64::MAX }
+    }
+
+    /// Its lines of INFO.
+    pub fn append_info(&self, out: &mut String) {
+        let share = if self.run.is_some() { self.share } else { 0 };
+        let _ = write!(
+            out,
+            "active_defrag_running:{share}\r\nactive_defrag_key_hits:{}\r\n\
+             active_defrag_key_misses:{}\r\n",
+            self.moved, self.stayed
+        );
+    }
+}
+
+/// Begins a run when it is worth it.
+pub(crate) fn cron(core: &mut Core) {
+    let (config, state) = (&core.config, &mut core.memory.defrag);
+    if !config.yes(Name::Activedefrag) {
+        (state.run, state.waste_bytes) = (None, None);
+        return;
+    }
+    // A replica that receives a copy has two, and counts one.
+    if core.now_ms < state.next_look_ms || core.replication.is_stale() {
+        return;
+    }
+    state.next_look_ms = core.now_ms + LOOK_MS;
+    let used = core.shared.stats.used_bytes.get().max(1) as usize;
+    let waste = (kernel_bytes("/proc/self/status", "RssAnon:") as usize).saturating_sub(used);
+    let lower = config.int(Name::ActiveDefragThresholdLower);
+    let above = (waste * 100 / used) as i64 - lower;
+    let span = (config.int(Name::ActiveDefragThresholdUpper) - lower).max(1);
+    let (least, most) =
+        (config.int(Name::ActiveDefragCycleMin), config.int(Name::ActiveDefragCycleMax));
+    let share = least + (most - least).max(0) * above.clamp(0, span) / span;
+    if state.run.is_some() {
+        state.share = state.share.max(share);
+    } else if above < 0 || waste < config.size(Name::ActiveDefragIgnoreBytes) {
+        state.waste_bytes = None;
+    } else if state.waste_bytes.is_none_or(|before| before.abs_diff(waste) > before / NOTABLE_PART)
+    {
+        tracing::info!("Keys are moved together: {waste} bytes lie unused beside {used}.");
+        // What began at some pace is finished at it.
+        state.share = if state.waste_bytes.is_some() { state.share.max(share) } else { share };
+        (state.run, state.waste_bytes) = (Some(Defrag::default()), Some(waste));
+    }
+}
+
+/// A slice of the run, when it is due.
+pub(crate) fn on_turn(core: &mut Core) {
+    let state = &mut core.memory.defrag;
+    let Some(run) = state.run.as_mut().filter(|_| core.now_ms >= state.next_slice_us / 1000) else {
+        return;
+    };
+    let (began, mut goes_on) = (Instant::now(), true);
+    while goes_on && began.elapsed() < SLICE {
+        goes_on = core.store.defrag(run);
+    }
+    state.moved += std::mem::take(&mut run.moved);
+    state.stayed += std::mem::take(&mut run.stayed);
+    let period_us = SLICE.as_micros() as i64 * 100 / state.share.max(1);
+    state.next_slice_us = state.next_slice_us.max(core.now_ms * 1000) + period_us;
+    if !goes_on {
+        allocator::give_back();
+        (state.run, state.next_look_ms) = (None, core.now_ms + LOOK_MS);
+    }
+}

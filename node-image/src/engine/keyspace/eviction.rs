@@ -1,0 +1,239 @@
+//! Making room: keys go when more is counted against `maxmemory` than it allows.
+//!
+//! Before each command of a client it is looked whether there is room. If not, first what was
+//! removed before is freed, then keys go one by one as the policy chooses them, until there is room
+//! or the time for one go is over; then it goes on in the next turn, and commands may run
+//! meanwhile. Each go frees at least what was added since the last one, so that writers cannot
+//! outrun it. Only when nothing is left that may go are commands that need memory refused.
+//!
+//! What went is an effect like any other: replicas, the file and migrations get a DEL for it
+//! before whatever the command does. A replica removes nothing by itself, unless it is told to;
+//! then its own log, which is its primary's, hears nothing of it. Not known here: how the memory is
+//! counted, and which key is the best to go.
+
+use std::time::Instant;
+
+use holdfast_store::Victim;
+
+use super::memory::resident;
+use super::notify::EventClass;
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::migration::lost_slots;
+use crate::engine::persistence::snapshot;
+use crate::engine::stats::latency::Event;
+
+/// Pieces that are freed, or keys that go, between two looks at the clock.
+const STEPS: usize = 16;
+
+/// Pieces of removed values that are freed in a step.
+const PIECES: usize = 64;
+
+/// Near the memory limit a write must free this many times its size: the effective `maxmemory`
+/// falls to zero while the resident set grows by a twelfth of it
+/// (`engine/keyspace/memory/resident.rs`).
+const OWED_TIMES_NEAR_LIMIT: usize = 16;
+
+/// How making room ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Room {
+    /// There is room.
+    Enough,
+    /// There is not yet; it goes on in the next turn.
+    Making,
+    /// There is not yet, since a snapshot must go on first; who needs memory waits.
+    HeldUp,
+    /// There is not yet, since a key must arrive elsewhere first; the clock's beat looks again.
+    Waiting,
+    /// There is none, and nothing may go.
+    None,
+}
+
+/// Before a command: makes room if it must; true when there is none to be had.
+pub fn is_short(core: &mut Core) -> bool {
+    if core.memory.limit == 0 {
+        return false;
+    }
+    make_room(core);
+    core.memory.is_short
+}
+
+/// In each turn: goes on with what has taken too long before.
+pub fn on_turn(core: &mut Core) {
+    resident::on_turn(core);
+    if core.memory.is_making_room {
+        make_room(core);
+    }
+}
+
+/// The beat of the clock: looks even if no client asks for anything.
+pub fn cron(core: &mut Core) {
+    resident::cron(core);
+    if core.memory.limit > 0 {
+        make_room(core);
+    }
+}
+
+/// True when making room wants another turn at once.
+pub fn wants_turn(core: &Core) -> bool {
+    core.memory.is_making_room
+}
+
+fn make_room(core: &mut Core) {
+    if core.scripts.running.is_some() {
+        // A script goes on as it began, and nothing changes in its middle.
+        return;
+    }
+    let counted = core.counted_bytes();
+    let before = core.memory.counted_before.replace(counted);
+    let added = before.map_or(0, |before| counted.saturating_sub(before));
+    if added > 0 {
+        resident::note_written(core, added);
+    }
+    let reduction = core.memory.resident.reduction();
+    let surplus = counted.saturating_sub(core.memory.limit.saturating_sub(reduction));
+    let is_over = surplus > 0 && core.memory.limit > 0;
+    note_excess(core, is_over);
+    let room = if !is_over || !may_remove(core) {
+        Room::Enough
+    } else if snapshot::is_crowded(core) {
+        // What goes now would be kept for the snapshot all the same.
+        Room::HeldUp
+    } else {
+        let began = Instant::now();
+        let room = if reduction > 0 {
+            remove_near_limit(core, added * OWED_TIMES_NEAR_LIMIT, began)
+        } else {
+            remove_some(core, surplus, added, began)
+        };
+        core.memory.counted_before = Some(core.counted_bytes());
+        core.latency.note(Event::EvictionCycle, core.now_ms, began.elapsed());
+        room
+    };
+    core.memory.is_short = room == Room::None;
+    core.memory.is_held_up = room == Room::HeldUp;
+    core.memory.is_making_room = room == Room::Making;
+    core.end_unit();
+}
+
+/// How long in all more was counted than is allowed, for INFO.
+fn note_excess(core: &mut Core, is_over: bool) {
+    let since = core.memory.exceeded_since_ms;
+    match (is_over, since) {
+        (true, None) => core.memory.exceeded_since_ms = Some(core.now_ms),
+        (false, Some(since_ms)) => {
+            let took_ms = (core.now_ms - since_ms).max(0) as u64;
+            core.shared.stats.eviction_exceeded_ms.add(took_ms);
+            core.memory.exceeded_since_ms = None;
+        }
+        _ => {}
+    }
+}
+
+/// A replica leaves it to its primary, and nothing changes while data is loaded or while writes
+/// are paused.
+fn may_remove(core: &Core) -> bool {
+    let obeys = core.replication.is_replica() && core.config.yes(Name::ReplicaIgnoreMaxmemory);
+    !obeys && core.shared.stats.loading.get() == 0 && core.pauses.stops(core.now_ms).is_none()
+}
+
+/// What the store holds, removed or not.
+fn held_bytes(core: &Core) -> usize {
+    core.store.used_bytes() + core.store.buried_bytes()
+}
+
+/// What exceeds `maxmemory` goes as usual. For the reduction at most `owed` bytes or the quota go,
+/// a step at a time, so that the next sample can end it: the excess may have been brief.
+fn remove_near_limit(core: &mut Core, owed: usize, began: Instant) -> Room {
+    let mut allowed = owed.max(core.memory.resident.take_quota());
+    let step = resident::step(core).unwrap_or(usize::MAX);
+    let mut goal = core.counted_bytes().saturating_sub(core.memory.limit);
+    if goal == 0 && allowed == 0 {
+        return if core.memory.is_short { Room::None } else { Room::Enough };
+    }
+    loop {
+        if goal > 0 {
+            let held = held_bytes(core);
+            let room = remove_some(core, goal, allowed, began);
+            let freed = held.saturating_sub(held_bytes(core));
+            resident::note_evicted(core, freed);
+            if room != Room::Enough {
+                return room;
+            }
+            allowed = allowed.saturating_sub(freed);
+        }
+        let limit = core.memory.limit.saturating_sub(core.memory.resident.reduction());
+        goal = core.counted_bytes().saturating_sub(limit).min(allowed).min(step);
+        if goal == 0 {
+            return Room::Enough;
+        }
+    }
+}
+
+/// The goal is set once: what the DELs themselves cost, in messages to those who track keys, must
+/// not make more keys go. The time limit applies once `owed` bytes are freed.
+fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> Room {
+    let held = held_bytes(core);
+    for step in 1_usize.. {
+        if core.store.has_buried() {
+            core.store.reclaim(PIECES);
+        } else if !lost_slots::make_room(core) {
+            let Some(policy) = core.memory.policy else { return Room::None };
+            match core.store.victim(policy, core.now_ms) {
+                Victim::Key(db, key) if remove(core, db, &key) => {}
+                // What is on its way to another node may be all there is: others must come first.
+                Victim::Key(..) => return Room::Waiting,
+                Victim::NotYet => {}
+                Victim::Nobody => return Room::None,
+            }
+        }
+        let freed = held.saturating_sub(held_bytes(core));
+        if freed >= surplus {
+            return Room::Enough;
+        }
+        let is_time = freed >= owed && step.is_multiple_of(STEPS);
+        if is_time && core.memory.patience.is_some_and(|patience| began.elapsed() > patience) {
+            return Room::Making;
+        }
+    }
+    Room::Making
+}
+
+/// False when the key must stay for now.
+fn remove(core: &mut Core, db: usize, key: &[u8]) -> bool {
+    // A key that is on its way to another node stays until it is known where it is.
+    if core.migrations.locks.holds(db, key) {
+        return false;
+    }
+    let began = Instant::now();
+    if !core.store.evict(db, key) {
+        return false;
+    }
+    core.latency.note(Event::EvictionDel, core.now_ms, began.elapsed());
+    core.shared.stats.evicted_keys.add(1);
+    if !core.replication.is_replica() {
+        let verb = removal_verb(core, Name::LazyfreeLazyEviction);
+        core.record_own_effect(db, key, &[verb.as_bytes(), key]);
+    }
+    core.gone(db, key);
+    core.notify(db, EventClass::Evicted, "evicted", key);
+    true
+}
+
+impl Core {
+    /// A key has gone, and no client's command did it.
+    pub fn gone(&mut self, db: usize, key: &[u8]) {
+        self.invalidate(key, None);
+        self.watched.touched(db, key, &mut self.clients);
+        self.blocked.touched(db, key);
+    }
+}
+
+/// How replicas are told to remove a key: those of another kind free a large value at once, or
+/// later when the directive says so; this node always frees it in steps.
+pub fn removal_verb(core: &Core, directive: Name) -> &'static str {
+    if core.config.yes(directive) { "UNLINK" } else { "DEL" }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,52 @@
+//! What expired, told to replicas and to those who listen.
+//!
+//! The store removes keys, and fields of hashes, whose time is over; here that becomes a DEL or an
+//! HDEL in the effect log. Replicas never remove them by themselves. Not known here: how the store
+//! finds them.
+
+use holdfast_store::store::Expired;
+
+use super::eviction;
+use super::notify::EventClass;
+use crate::config::Name;
+use crate::engine::core::Core;
+
+impl Core {
+    /// Keys that the store removed because their time was over become effects, before whatever
+    /// happened after their removal.
+    pub fn collect_expired(&mut self) {
+        if !self.store.has_expired() {
+            return;
+        }
+        for expired in self.store.take_expired() {
+            self.record_expired(&expired);
+            self.gone(expired.db, &expired.key);
+        }
+    }
+
+    /// The same for keys that nobody has to be told about.
+    pub(crate) fn record_all_expired(&mut self) {
+        for expired in self.store.take_expired() {
+            self.record_expired(&expired);
+        }
+    }
+
+    fn record_expired(&mut self, expired: &Expired) {
+        let Expired { db, key, fields } = expired;
+        let Some(fields) = fields else {
+            self.shared.stats.expired_keys.add(1);
+            let verb = eviction::removal_verb(self, Name::LazyfreeLazyExpire);
+            self.record_own_effect(*db, key, &[verb.as_bytes(), &**key]);
+            self.notify(*db, EventClass::Expired, "expired", key);
+            return;
+        };
+        self.shared.stats.expired_fields.add(fields.len() as u64);
+        let fields = fields.iter().map(|field| &**field);
+        let words: Vec<&[u8]> = [&b"HDEL"[..], key].into_iter().chain(fields).collect();
+        self.record_own_effect(*db, key, &words);
+        self.notify(*db, EventClass::Hash, "hexpired", key);
+        if self.store.entry_bytes(*db, key).is_none() {
+            self.notify(*db, EventClass::Generic, "del", key);
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! What a primary tells its replicas about slots that are coming or going.
+//!
+//! Replicas get the keys of such slots like all others. A replica that takes over must know two
+//! things about them, so that the stream says them, by a word that changes nothing:
+//!
+//! ```text
+//!   REPLCONF GETACK           *                     say that you have heard it
+//!            HOLDFAST-STRAYS  "0 99"                these keys do not belong here: hide them, and
+//!                                                   delete them once you are a primary
+//!            HOLDFAST-LEAVING "node epoch 100 199"  that node may claim these slots, and you are
+//!                                                   bound by that as I am (docs/adr/0008)
+//! ```
+//!
+//! It is said when it changes, once a second, and to those who have just come. The source of a
+//! migration does not close its slots before each of its replicas has heard the second part
+//! ([`heard`]). All PSYNC clients get the same stream. Redis and Valkey stop reading the request at
+//! GETACK, so it comes first: they would report the other options as errors. Replicas of an older
+//! version pass over what they do not know.
+//! Not known here: why keys are strays, who may claim what.
+
+use std::collections::BTreeMap;
+
+use holdfast_cluster::command::parse::slot_ranges;
+use holdfast_cluster::{ClusterCommand, CommandFacts, Leaving, TransitChange};
+use holdfast_wire::id::NodeId;
+use holdfast_wire::resp::request::encode;
+use holdfast_wire::slot::SlotSet;
+
+use crate::base::effect_log::EntryKind;
+use crate::cluster_bus::{Asker, ToBus};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::replication::feed::{Replica, Stage};
+use crate::engine::replication::members;
+
+/// How often it is said again.
+const AGAIN_MS: i64 = 1000;
+
+type Promises = BTreeMap<NodeId, Leaving>;
+
+/// What was said last: by this node, or to it.
+#[derive(Debug, Default)]
+pub(crate) struct Told {
+    slots: SlotSet,
+    promises: Promises,
+    /// When this node said it.
+    said_ms: i64,
+    /// Whoever has acknowledged this offset has heard it, if he was there.
+    until: u64,
+    /// Who was there.
+    to: Vec<ClientId>,
+}
+
+impl Told {
+    /// Slots whose keys are strays.
+    pub(super) fn slots(&self) -> &SlotSet {
+        &self.slots
+    }
+}
+
+/// A primary tells its replicas, before the first key of a slot that is coming and then in time.
+pub(super) fn tell(core: &mut Core) {
+    if core.replication.is_replica() || !core.is_cluster() {
+        return;
+    }
+    let (strays, now_ms) = (super::strays(core), core.now_ms);
+    let promises = &core.routing.transit.leaving;
+    let ours = core.replication.feed.online().filter(|one| one.node_id.is_some());
+    let to: Vec<ClientId> = ours.map(|one| one.client).collect();
+    let told = &core.migrations.told;
+    let is_new = told.slots != strays || told.promises != *promises;
+    let is_old = now_ms - told.said_ms >= AGAIN_MS && !(strays.is_empty() && promises.is_empty());
+    if !is_new && !is_old && (promises.is_empty() || told.to == to) {
+        return;
+    }
+    if to.is_empty() && strays.is_empty() && promises.is_empty() {
+        // The end is said only once: not while a replica that has heard the rest is away.
+        return;
+    }
+    let promises = promises.clone();
+    if !to.is_empty() {
+        if core.pauses.writes_paused(now_ms) {
+            // It is said as soon as something may be.
+            return;
+        }
+        let (ranges, promised) = (ranges_text(&strays), promises_text(&promises));
+        let words =
+            ["REPLCONF", "GETACK", "*", "HOLDFAST-STRAYS", &ranges, "HOLDFAST-LEAVING", &promised];
+        core.log.append_raw(EntryKind::Filler, 0, None, &encode(&words));
+    }
+    let until = core.log.end();
+    core.migrations.told = Told { slots: strays, promises, said_ms: now_ms, until, to };
+}
+
+/// Who has heard that slots may be claimed by another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Heard {
+    /// Every replica that could take this node's place.
+    ByAll,
+    /// One of them is just getting a copy, and hears it then.
+    BySomeSoon,
+    /// One of them is alive and does not follow this node: this one, if it is known which.
+    NotByAll(Option<NodeId>),
+}
+
+/// Whether the replicas know that these slots may be claimed. One that is alive and does not get
+/// the stream may have a copy that is young enough for an election; one that the majority has
+/// marked as failed is not waited for.
+pub(super) fn heard(core: &Core, slots: &SlotSet) -> Heard {
+    let (told, feed) = (&core.migrations.told, &core.replication.feed);
+    let promised = told.promises.values().fold(SlotSet::new(), |all, one| all.union(&one.slots));
+    let has_heard = |one: &Replica| told.to.contains(&one.client) && one.acked >= told.until;
+    let me = Some(core.routing.my_id);
+    let follows = core.routing.nodes.iter().filter(|node| node.primary == me && !node.failed);
+    // A stock replica cannot be bound, so that there is nothing to wait for once it is online.
+    let is_done = |one: &&Replica| one.node_id.is_none() || has_heard(one);
+    let knows =
+        |id| feed.online().filter(is_done).any(|one| members::node_of(core, one) == Some(id));
+    let missing = follows.map(|node| node.id).find(|id| !knows(*id));
+    if slots.is_subset(&promised) && missing.is_none() {
+        Heard::ByAll
+    } else if members::connected(core).any(|one| one.stage != Stage::Online) {
+        Heard::BySomeSoon
+    } else {
+        Heard::NotByAll(missing)
+    }
+}
+
+fn ranges_text(slots: &SlotSet) -> String {
+    let ranges = slots.ranges().into_iter().map(|(start, end)| format!("{start} {end}"));
+    ranges.collect::<Vec<_>>().join(" ")
+}
+
+fn promises_text(promises: &Promises) -> String {
+    let one = |(to, leaving): (&NodeId, &Leaving)| {
+        format!("{to} {} {}", leaving.epoch_max, ranges_text(&leaving.slots))
+    };
+    promises.iter().map(one).collect::<Vec<_>>().join(",")
+}
+
+fn read_ranges(words: &[u8]) -> Option<SlotSet> {
+    let words: Vec<&[u8]> =
+        words.split(|byte| *byte == b' ').filter(|word| !word.is_empty()).collect();
+    if words.is_empty() { Some(SlotSet::new()) } else { slot_ranges(&words).ok() }
+}
+
+fn read_promises(text: &[u8]) -> Option<Promises> {
+    let read = |one: &[u8]| {
+        let mut parts = one.splitn(3, |byte| *byte == b' ');
+        let to = NodeId::from_ascii(parts.next()?).ok()?;
+        let epoch_max = std::str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+        Some((to, Leaving { slots: read_ranges(parts.next()?)?, epoch_max }))
+    };
+    text.split(|byte| *byte == b',').filter(|one| !one.is_empty()).map(read).collect()
+}
+
+/// A replica hears which keys are strays.
+pub(crate) fn hear(core: &mut Core, words: &[u8]) {
+    if let Some(slots) = read_ranges(words) {
+        core.migrations.told.slots = slots;
+        super::hide(core);
+    }
+}
+
+/// A replica hears who may claim which slots, after it has heard of strays. The cluster value has
+/// it before this node acknowledges it.
+pub(crate) fn hear_promises(core: &mut Core, text: &[u8]) {
+    let Some(promised) = read_promises(text) else { return };
+    let is_taking = !core.migrations.told.slots.is_empty();
+    // Their keys are strays as soon as they are claimed, and the primary may not live to say so.
+    let slots = &mut core.migrations.told.slots;
+    promised.values().for_each(|leaving| *slots = slots.union(&leaving.slots));
+    let command = ClusterCommand::HearPrimary { promised, is_taking };
+    let asker = Asker::Thread(std::sync::mpsc::channel().0);
+    core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
+}
+
+/// This replica is a primary now: what it was told is its own to delete.
+pub(crate) fn on_promotion(core: &mut Core) {
+    let slots = std::mem::take(&mut core.migrations.told).slots;
+    if !slots.is_empty() {
+        core.migrations.inherited = slots.clone();
+        let command = ClusterCommand::Transit { slots, change: TransitChange::Stray };
+        let asker = Asker::Thread(std::sync::mpsc::channel().0);
+        core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_reads_what_its_primary_says_of_its_promises() {
+        let slots = SlotSet::from_ranges(&[(0, 5), (9, 9)]);
+        let mut promises = Promises::new();
+        assert_eq!(read_promises(promises_text(&promises).as_bytes()), Some(promises.clone()));
+        promises.insert(NodeId([7; 20]), Leaving { slots: slots.clone(), epoch_max: 1234 });
+        promises.insert(NodeId([8; 20]), Leaving { slots, epoch_max: 1 });
+        assert_eq!(read_promises(promises_text(&promises).as_bytes()), Some(promises));
+        assert_eq!(read_promises(b"nobody 5 0 1"), None);
+        assert_eq!(read_promises(b"0707070707070707070707070707070707070707 5 9 0"), None);
+    }
+}

@@ -1,0 +1,488 @@
+//! The core's part at the source: a cut of the moving slots, and every change since, in one stream.
+//!
+//! ```text
+//!   a turn writes     k1 (not sent yet)      k2 (sent)        k3 (new)
+//!   the stream gets   old value of k1, then the turn's effects on k1, k2, k3 as they stand in
+//!                     the log, then some more keys of the cut that nobody has changed
+//! ```
+//!
+//! A key's value of the cut always comes before what was done to it, so that the target can run the
+//! effects at once. Nothing gathers for the end: when the last key of the cut has been sent, what
+//! is on its way is all that is missing, however fast clients write. What a command only reads on
+//! its way to writing another key is sent before it, too.
+//!
+//! **Nobody outruns the stream.** With a megabyte on its way the cut rests; with a few megabytes of
+//! changes whoever would write one of the slots waits, a moment each. Once only changes are left,
+//! they are allowed less and less, so that the last of them are few. A target that takes nothing at
+//! all makes nobody wait: the attempt ends.
+//!
+//! Not known here: sockets (`cluster_bus/migration/job.rs` has them), and who serves in the end
+//! (`handover`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, mpsc::Sender};
+use std::time::{Duration, Instant};
+
+use holdfast_store::{CutEntry, CutFilter, CutId, CutProgress, Limits};
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
+
+use super::rate_limit::{self, Allowance, ENTRY_BYTES};
+use crate::base::effect_log::{EffectLog, EntryKind, Mark};
+use crate::cluster_bus::migration::functions::Libraries;
+use crate::disk::encoder::Entry;
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::backpressure::runs_a_script;
+use crate::engine::dispatch::keys;
+use crate::engine::dispatch::spec::Command;
+use crate::engine::time_budget::Pace;
+use crate::messages::flow_control::Flow;
+
+/// Above so many bytes of keys on their way the cut rests.
+const WALK_BYTES_MAX: usize = 1 << 20;
+/// So many mean that the target takes nothing.
+const LOST_BYTES: usize = 64 << 20;
+
+/// A value of more bytes is worth remembering that it was sent.
+const LARGE_BYTES: usize = 16 << 10;
+
+/// Steps of the walk between two looks at the watch.
+const STEPS: usize = 32;
+/// What the walk takes of a turn in which nobody waits for a reply.
+const WALK_IDLE: Duration = Duration::from_micros(100);
+
+/// What the job's thread gets, in the order in which the target must have it.
+#[derive(Debug)]
+pub enum Piece {
+    /// Keys with their values.
+    Keys(Vec<Entry>, usize),
+    /// Small keys that commands have read. They come as often as clients like, and so count as
+    /// changes: as keys they could keep the walk at rest for ever.
+    Read(Vec<Entry>, usize),
+    /// Effects of the log, as requests.
+    Effects(usize, Vec<u8>),
+    /// The source's function libraries, at the start and whenever they change.
+    Libraries(Libraries),
+    /// Every key of the cut has been sent.
+    Walked,
+    /// The slots are closed: no effect follows.
+    Last,
+    /// What was sent is worth nothing any more.
+    Spoilt(&'static str),
+}
+
+/// Slots on their way out.
+#[derive(Debug)]
+struct Export {
+    slots: SlotSet,
+    /// None once all keys of the cut have been sent.
+    cut: Option<CutId>,
+    feed: Sender<Piece>,
+    flow: Arc<Flow>,
+    /// What commands of this turn read before it was sent.
+    read: Vec<Entry>,
+    /// Large keys that went ahead of the walk in that way, by database: once is enough.
+    gone_ahead: BTreeSet<(usize, Vec<u8>)>,
+    /// Offset up to which effects have been looked at.
+    seen: u64,
+    /// The function libraries that the job's thread knows of.
+    libraries: Libraries,
+    is_closed: bool,
+    allowance: Allowance,
+}
+
+/// All slots on their way out, by the number of their job.
+#[derive(Debug, Default)]
+pub struct Exports {
+    running: BTreeMap<u64, Export>,
+    pace: Pace,
+    /// Slots that are closed by what a former life of this node has promised. There are none as a
+    /// rule, and each command asks: to look at all bits of a set cost it a twentieth of its time.
+    held: Option<SlotSet>,
+}
+
+impl Exports {
+    /// True when slots are on their way.
+    pub fn is_any(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    /// True when commands on that slot must wait.
+    pub(crate) fn closes(&self, slot: Slot) -> bool {
+        self.holds(slot)
+            || self.running.values().any(|export| export.is_closed && export.slots.contains(slot))
+    }
+
+    /// True when some slot is closed.
+    pub(super) fn closes_any(&self) -> bool {
+        self.held.is_some() || self.running.values().any(|export| export.is_closed)
+    }
+
+    fn stops(&self, slot: Slot, writes: bool, now_ms: i64) -> bool {
+        let stops = |export: &Export| {
+            export.slots.contains(slot)
+                && (export.is_closed || (writes && export.flow.holds_writers(now_ms)))
+        };
+        self.holds(slot) || self.running.values().any(stops)
+    }
+
+    /// True when a plain command with one key runs as if nothing moved.
+    pub(crate) fn lets_pass(&self, now_ms: i64) -> bool {
+        let free = |export: &Export| {
+            !(export.is_closed
+                || export.flow.holds_writers(now_ms)
+                || (export.cut.is_some() && export.flow.is_full(now_ms)))
+        };
+        self.held.is_none() && self.running.values().all(free)
+    }
+
+    /// True when a write of this key would put its old value on its way while there is no room.
+    fn lacks_room(&self, core: &Core, db: usize, key: &[u8]) -> bool {
+        let now_ms = core.now_ms;
+        let lacks = |export: &Export| {
+            let is_unsaved = |cut| core.store.is_unsaved_in(cut, db, key);
+            export.flow.is_full(now_ms) && export.cut.is_some_and(is_unsaved)
+        };
+        self.running.values().any(lacks)
+    }
+
+    pub(super) fn waits_for_time(&self) -> bool {
+        let waits = |export: &Export| export.allowance.is_spent() || self.pace.has_clients();
+        self.running.values().any(|export| export.cut.is_some() && waits(export))
+    }
+
+    /// How many cuts are being read here.
+    pub(crate) fn cuts(&self) -> usize {
+        self.running.values().filter(|export| export.cut.is_some()).count()
+    }
+
+    /// Slots that this node must not serve because a former life has said that another may.
+    pub(super) fn hold(&mut self, slots: &SlotSet) {
+        self.change_held(|held| held.union(slots));
+    }
+
+    /// Slots that others own by now are theirs to serve; were they held here, commands on them
+    /// would wait for ever once they came back.
+    pub(super) fn keep_held(&mut self, mine: &SlotSet) {
+        self.change_held(|held| held.intersection(mine));
+    }
+
+    /// They are served again.
+    pub(super) fn release(&mut self, slots: &SlotSet) {
+        self.change_held(|held| held.difference(slots));
+    }
+
+    fn change_held(&mut self, change: impl FnOnce(SlotSet) -> SlotSet) {
+        let held = change(self.held.take().unwrap_or_default());
+        self.held = Some(held).filter(|held| !held.is_empty());
+    }
+
+    fn holds(&self, slot: Slot) -> bool {
+        self.held.as_ref().is_some_and(|held| held.contains(slot))
+    }
+}
+
+/// True when the command must wait because slots move.
+pub(super) fn must_wait(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
+    let exports = &core.migrations.exports;
+    if exports.running.is_empty() && exports.held.is_none() {
+        return false;
+    }
+    let Some(client) = core.clients.get(id) else { return false };
+    let stops = |command: &Command, args: &[&[u8]]| {
+        let writes = command.is_write() || runs_a_script(command);
+        let mut hit = false;
+        keys::visit(command, args, |at, _| {
+            let Some(key) = args.get(at) else { return };
+            hit |= exports.stops(key_slot(key), writes, core.now_ms)
+                || (writes && exports.lacks_room(core, client.db, key));
+        });
+        hit
+    };
+    match &client.multi {
+        Some(multi) if command.name == "exec" => multi.queued.iter().any(|(command, args)| {
+            stops(command, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        }),
+        Some(_) => false,
+        None => stops(command, args),
+    }
+}
+
+/// A command with several keys runs: the target must have those that it only reads, too.
+pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) {
+    if core.migrations.exports.cuts() == 0 || !command.is_write() || command.has_one_key() {
+        return;
+    }
+    let mut named: Vec<&[u8]> = Vec::new();
+    keys::visit(command, args, |at, _| named.extend(args.get(at).copied()));
+    for key in named {
+        let slot = key_slot(key);
+        let jobs = core.migrations.exports.running.iter();
+        let wants = jobs.filter_map(|(job, export)| {
+            let cut = export.cut.filter(|_| export.slots.contains(slot))?;
+            core.store.is_unsaved_in(cut, db, key).then_some(*job)
+        });
+        let wants: Vec<u64> = wants.collect();
+        for job in wants {
+            let Some(one) = super::keys::pack(core, db, key) else { continue };
+            let expires_at_ms = (one.ttl_ms > 0).then(|| core.now_ms as u64 + one.ttl_ms);
+            let (db_of_entry, usage) = (db as u32, None);
+            let entry =
+                Entry { db: db_of_entry, key: one.key, value: one.value, expires_at_ms, usage };
+            if let Some(export) = core.migrations.exports.running.get_mut(&job)
+                && (!is_large(&entry) || export.gone_ahead.insert((db, key.to_vec())))
+            {
+                export.read.push(entry);
+            }
+        }
+    }
+}
+
+/// Begins: from here on the target gets all that there is and all that changes. Gives the number
+/// of keys, and how values are written.
+pub(super) fn begin(
+    core: &mut Core,
+    job: u64,
+    slots: SlotSet,
+    feed: Sender<Piece>,
+    flow: Arc<Flow>,
+) -> Result<(u64, Limits), String> {
+    if core.replication.is_replica() {
+        return Err("this node became a replica".to_owned());
+    }
+    let me = core.routing.my_id;
+    if slots.iter().any(|slot| core.routing.owner(slot).is_none_or(|owner| owner.id != me)) {
+        return Err("this node does not own the slots any more".to_owned());
+    }
+    core.end_unit();
+    let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
+    let cut = core.store.begin_cut(CutFilter::Slots(slots.clone()));
+    let seen = core.log.end();
+    flow.taken(0, 0, core.now_ms);
+    // Until the target has said otherwise.
+    flow.is_gentle.store(true, Relaxed);
+    let export = Export {
+        slots,
+        cut: Some(cut),
+        feed,
+        flow,
+        read: Vec::new(),
+        gone_ahead: BTreeSet::new(),
+        seen,
+        libraries: Libraries::default(),
+        is_closed: false,
+        allowance: Allowance::default(),
+    };
+    core.migrations.exports.running.insert(job, export);
+    Ok((keys, core.store.limits()))
+}
+
+/// Stops serving the slots. What was written up to now is on its way when this returns.
+pub(super) fn close(core: &mut Core, job: u64) {
+    core.end_unit();
+    follow(core, job);
+    if let Some(export) = core.migrations.exports.running.get_mut(&job) {
+        export.is_closed = true;
+        let _ = export.feed.send(Piece::Last);
+    }
+}
+
+/// Serves the slots again; changes flow on.
+pub(super) fn open(core: &mut Core, job: u64) {
+    if let Some(export) = core.migrations.exports.running.get_mut(&job) {
+        export.is_closed = false;
+    }
+}
+
+/// Forgets the job.
+pub(super) fn end(core: &mut Core, job: u64) {
+    if let Some(export) = core.migrations.exports.running.remove(&job)
+        && let Some(cut) = export.cut
+    {
+        core.store.cancel_cut(cut);
+    }
+}
+
+/// This node follows another now.
+pub(super) fn forget_all(core: &mut Core) {
+    core.migrations.exports.held = None;
+    let jobs: Vec<u64> = core.migrations.exports.running.keys().copied().collect();
+    for job in jobs {
+        spoil(core, job, "this node became a replica");
+    }
+}
+
+fn spoil(core: &mut Core, job: u64, reason: &'static str) {
+    if let Some(export) = core.migrations.exports.running.get_mut(&job) {
+        let _ = export.feed.send(Piece::Spoilt(reason));
+        // A job that has closed the slots has said so to the target, and opens them itself.
+        if !export.is_closed {
+            end(core, job);
+        }
+    }
+}
+
+/// True when the walk of some cut can go on at once.
+pub(super) fn wants_turn(core: &Core) -> bool {
+    let exports = core.migrations.exports.running.values();
+    !core.migrations.exports.pace.has_clients()
+        && exports.filter(|export| export.cut.is_some()).any(may_walk)
+}
+
+/// Whether there is room for more keys, and the limit on their bytes a second allows them.
+fn may_walk(export: &Export) -> bool {
+    !export.allowance.is_spent() && export.flow.has_room(|| export.flow.key_bytes(), WALK_BYTES_MAX)
+}
+
+/// The end of a turn that took so long: what it changed goes on its way, and some more keys.
+pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
+    if core.migrations.exports.running.is_empty() {
+        return;
+    }
+    let mut pace = std::mem::take(&mut core.migrations.exports.pace);
+    let mut running = core.migrations.exports.running.values();
+    pace.spares_another = running.any(|export| export.flow.is_gentle.load(Relaxed));
+    let until = Instant::now() + pace.gentle_slice(core, turn_took, WALK_IDLE);
+    core.migrations.exports.pace = pace;
+    let rate = rate_limit::configured(core);
+    for export in core.migrations.exports.running.values_mut() {
+        export.allowance.refill(rate, core.now_ms);
+    }
+    let jobs: Vec<u64> = core.migrations.exports.running.keys().copied().collect();
+    for job in jobs {
+        follow(core, job);
+        while Instant::now() < until && walk(core, job) {}
+    }
+}
+
+fn entry_of(entry: CutEntry<'_>) -> Entry {
+    Entry {
+        db: entry.db as u32,
+        key: entry.key.to_vec(),
+        value: entry.value.clone(),
+        expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
+        usage: None,
+    }
+}
+
+fn is_large(entry: &Entry) -> bool {
+    entry.value.heap_bytes() > LARGE_BYTES
+}
+
+fn weight(entries: &[Entry]) -> usize {
+    entries.iter().map(|one| one.key.len() + one.value.heap_bytes() + ENTRY_BYTES).sum()
+}
+
+/// Sends what was changed since the last look: old values first, then the effects.
+fn follow(core: &mut Core, job: u64) {
+    let Some(export) = core.migrations.exports.running.get_mut(&job) else { return };
+    if export.libraries.refresh(&core.functions) {
+        let _ = export.feed.send(Piece::Libraries(export.libraries.clone()));
+    }
+    let (mut entries, small): (Vec<_>, Vec<_>) = export.read.drain(..).partition(is_large);
+    if !small.is_empty() {
+        let bytes = weight(&small);
+        export.flow.add(0, bytes);
+        let _ = export.feed.send(Piece::Read(small, bytes));
+    }
+    let mut is_whole = true;
+    if let Some(cut) = export.cut {
+        is_whole = core.store.take_changed(cut, &mut |entry| entries.push(entry_of(entry)));
+    }
+    if !entries.is_empty() {
+        let bytes = weight(&entries);
+        export.flow.add(bytes, 0);
+        let _ = export.feed.send(Piece::Keys(entries, bytes));
+    }
+    let mut effects: Vec<(usize, Vec<u8>)> = Vec::new();
+    for mark in core.log.turn() {
+        if mark.kind != EntryKind::Effect || mark.range.start < export.seen {
+            continue;
+        }
+        match mark.slot {
+            Some(slot) if export.slots.contains(slot) => {
+                if effects.last().is_none_or(|(db, _)| *db != mark.db) {
+                    effects.push((mark.db, Vec::new()));
+                }
+                if let Some((_, bytes)) = effects.last_mut() {
+                    core.log.copy(mark.range.clone(), bytes);
+                }
+            }
+            Some(_) => {}
+            None => is_whole &= !changes_everything(&core.log, mark),
+        }
+    }
+    export.seen = core.log.end();
+    for (db, bytes) in effects {
+        export.flow.add(0, bytes.len());
+        let _ = export.feed.send(Piece::Effects(db, bytes));
+    }
+    if !is_whole {
+        spoil(core, job, "all keys were flushed or exchanged");
+    } else if export.flow.own_changes() > LOST_BYTES {
+        spoil(core, job, "the target does not take what is written");
+    }
+}
+
+/// FLUSHALL, FLUSHDB and SWAPDB name no key and change them all.
+fn changes_everything(log: &EffectLog, mark: &Mark) -> bool {
+    let mut bytes = Vec::new();
+    log.copy(mark.range.start..mark.range.end.min(mark.range.start + 32), &mut bytes);
+    is_flush(&bytes)
+}
+
+/// Looks at the command's name alone: what it says, as PUBLISH does, is anybody's text.
+fn is_flush(effect: &[u8]) -> bool {
+    // `*2`, `$8`, `FLUSHALL`, each with its line's end.
+    let name = effect.split(|byte| *byte == b'\n').nth(2).unwrap_or_default().trim_ascii_end();
+    [&b"flushall"[..], b"flushdb", b"swapdb"].iter().any(|flush| name.eq_ignore_ascii_case(flush))
+}
+
+/// Sends some more keys of the cut; false when there are none, or no room.
+fn walk(core: &mut Core, job: u64) -> bool {
+    let exports = &core.migrations.exports.running;
+    let Some(export) = exports.get(&job) else { return false };
+    let Some(cut) = export.cut.filter(|_| may_walk(export)) else { return false };
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let progress = core.store.scan_cut(cut, STEPS, &mut |entry| {
+        let entry = entry_of(entry);
+        bytes += weight(std::slice::from_ref(&entry));
+        entries.push(entry);
+    });
+    let Some(export) = core.migrations.exports.running.get_mut(&job) else { return false };
+    export.allowance.spend(bytes);
+    if !entries.is_empty() {
+        export.flow.add(bytes, 0);
+        let _ = export.feed.send(Piece::Keys(entries, bytes));
+    }
+    if progress == CutProgress::Done {
+        export.cut = None;
+        let _ = export.feed.send(Piece::Walked);
+    }
+    progress == CutProgress::Running
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_that_speaks_of_a_flush_breaks_no_migration_off() {
+        assert!(is_flush(b"*1\r\n$8\r\nFLUSHALL\r\n"));
+        assert!(is_flush(b"*3\r\n$6\r\nswapdb\r\n$1\r\n0\r\n$1\r\n1\r\n"));
+        assert!(!is_flush(b"*3\r\n$7\r\nPUBLISH\r\n$8\r\nflushall\r\n$1\r\nx\r\n"));
+    }
+
+    #[test]
+    fn a_slot_that_went_to_its_new_owner_is_held_no_more_when_it_comes_back() {
+        let slots = SlotSet::from_ranges(&[(0, 9)]);
+        let mut exports = Exports::default();
+        exports.hold(&slots);
+        exports.keep_held(&SlotSet::full());
+        assert!(exports.closes(Slot(5)), "it is this node's still");
+        exports.keep_held(&SlotSet::from_ranges(&[(8, 20)]));
+        exports.keep_held(&SlotSet::full());
+        assert!(!exports.closes(Slot(5)) && exports.closes(Slot(9)));
+    }
+}

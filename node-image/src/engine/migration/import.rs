@@ -1,0 +1,423 @@
+//! The core's part at the target: keys that are here and belong to somebody else until the claim.
+//!
+//! ```text
+//!   HOLDFAST TAKEIN source slots   the slots are emptied and marked durably; the stream may come
+//!   HOLDFAST FEED commands         some of the stream, run and logged like writes of this node
+//!   HOLDFAST TAKE epoch            all of it has come: this node claims the slots
+//!   HOLDFAST RESUME job            the stream goes on over this connection
+//!   (`cluster_bus/migration/stream.rs`) HOLDFAST ABANDON               it will not
+//! ```
+//!
+//! What comes lies in the keyspace itself, in the tables of its slots, and enters the effect log as
+//! it came: the replicas have it, the append-only file has it, a snapshot has it. So a replica that
+//! is promoted right after the claim lacks nothing. Until the claim counts these slots are hidden:
+//! clients are sent to the owner, and whoever counts or walks keys passes them by. They do not
+//! expire here either, since the source may yet prolong them.
+//!
+//! A FEED is answered with GENTLY instead of OK while clients here would feel the full speed.
+//!
+//! An attempt outlives its connection by seconds. When it ends without a claim under way, what came
+//! is deleted in slices, and *strays* in nodes.conf remembers it across a death. Whoever asks what
+//! became of the slots asks the cluster value: once it has said that they are not taken, it refuses
+//! the claim of this attempt.
+//!
+//! Not known here: how the source decides (`handover` has both sides' rules).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use holdfast_cluster::handover::{Arrival, Verdict};
+use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
+use holdfast_store::store::ExpiryRule;
+use holdfast_wire::id::NodeId;
+use holdfast_wire::resp::request::Parser;
+use holdfast_wire::slot::SlotSet;
+
+use super::{announcements, held_at, lost_slots};
+use crate::cluster_bus::migration::jobs::{Job, JobState};
+use crate::cluster_bus::migration::stream::{GENTLY, Place, RESUME_FOR};
+use crate::cluster_bus::{Asker, ToBus};
+use crate::commands::{AnswerToken, CommandError};
+use crate::engine::clients::{ClientId, ClientKind};
+use crate::engine::core::Core;
+use crate::engine::dispatch::Stream;
+use crate::engine::persistence;
+use crate::engine::time_budget::has_few_processors;
+
+/// A source that says nothing for so long is gone; it speaks at least once a second.
+const SILENCE_MS: i64 = 10_000;
+
+/// How long one whose link broke is waited for: it may notice that a second later.
+const RESUME_MS: i64 = RESUME_FOR.as_millis() as i64 + 1000;
+
+/// For so long after an answer this node has clients.
+const CLIENTS_COUNT_MS: i64 = 100;
+
+const NO_IMPORT: CommandError =
+    CommandError::new("ERR no slots are on their way on this connection");
+
+/// Why an attempt ended whose source has gone.
+const SOURCE_LEFT: &str = "the source has ended the attempt: see there why";
+
+/// How long a claim waits for the disk in a test that wants it to.
+const SLOW_DISK: Duration = Duration::from_secs(5);
+
+/// The text of an order that may work a moment later.
+const LATER: &str = "TRYAGAIN";
+
+/// Slots on their way in.
+#[derive(Debug)]
+struct Import {
+    /// What the list of jobs shows of it.
+    job: Arc<Job>,
+    client: ClientId,
+    source: NodeId,
+    slots: SlotSet,
+    arrival: Arrival,
+    /// TAKE has come: who hears of the claim, its highest epoch, and the offset that must be safe
+    /// before it is made.
+    wanted: Option<(AnswerToken, u64, u64)>,
+    /// The connection has ended.
+    is_cut_off: bool,
+    /// How far the stream has run; none when it cannot be resumed.
+    place: Option<Place>,
+    /// Until when it waits for another connection.
+    waits_until_ms: Option<i64>,
+    /// When this node last answered anybody but sources and replicas.
+    served_ms: i64,
+}
+
+/// All slots on their way in.
+#[derive(Debug, Default)]
+pub struct Imports(Vec<Import>);
+
+impl Imports {
+    /// The slots.
+    pub(super) fn slots(&self) -> SlotSet {
+        self.0.iter().fold(SlotSet::new(), |all, import| all.union(&import.slots))
+    }
+
+    fn of(&mut self, client: ClientId) -> Option<&mut Import> {
+        self.0.iter_mut().find(|import| import.client == client && !import.is_cut_off)
+    }
+
+    /// A claim is on its way, or about to be: what has come must stay as it is.
+    pub(super) fn is_claiming(&self) -> bool {
+        let claims =
+            |import: &Import| import.wanted.is_some() || import.arrival != Arrival::Flowing;
+        self.0.iter().any(claims)
+    }
+
+    /// This node follows another now, which says what is to be deleted.
+    pub(super) fn forget_all(&mut self) {
+        for import in self.0.drain(..) {
+            import.job.ended(JobState::Failed, "this node became a replica".to_owned());
+        }
+    }
+}
+
+fn mark(slots: &SlotSet, change: TransitChange) -> ClusterCommand {
+    ClusterCommand::Transit { slots: slots.clone(), change }
+}
+
+/// TAKEIN: the token is answered once the slots are marked.
+pub(crate) fn begin(
+    core: &mut Core,
+    client: ClientId,
+    (source, name): (NodeId, Option<NodeId>),
+    slots: SlotSet,
+    token: impl FnOnce(&mut Core) -> AnswerToken,
+) -> Result<AnswerToken, CommandError> {
+    // Nothing that the source could wait for: it is told at once, and whoever gave the order can
+    // name the node that serves now.
+    if core.replication.is_replica() || core.routing.lame {
+        return Err(CommandError::new("ERR this node is no primary that could take slots"));
+    }
+    let foreign = |slot| core.routing.owner(slot).is_none_or(|owner| owner.id != source);
+    if let Some(slot) = slots.iter().find(|slot| foreign(*slot)) {
+        return Err(CommandError::text(format!("ERR slot {slot} is not owned by {source}")));
+    }
+    drop_where(core, SOURCE_LEFT, |old| {
+        old.waits_until_ms.is_some() && old.slots.intersects(&slots)
+    });
+    if core.migrations.imports.slots().intersects(&slots) {
+        // An earlier attempt, whose connection this core has not seen end yet.
+        return Err(CommandError::text(format!("{LATER} some of the slots are on their way")));
+    }
+    if slots.iter().any(|slot| core.routing.importing_from(slot).is_some()) {
+        return Err(CommandError::new("ERR some of the slots are being imported by SETSLOT"));
+    }
+    super::open_slots::refuse_misplaced(core, &slots)?;
+    if slots.iter().any(|slot| core.store.slot_len(slot) > 0) || lost_slots::any_of(core, &slots) {
+        lost_slots::lose(core, &slots);
+        core.migrations.lost.hurry();
+        return Err(CommandError::text(format!("{LATER} the slots are still being emptied here")));
+    }
+    let job = Job::import(name, slots.clone(), (source, core.routing.my_id));
+    let job = Arc::new(job.map_err(|error| CommandError::text(format!("ERR {error}")))?);
+    core.to_bus.send(ToBus::Import(Arc::clone(&job)));
+    let token = token(core);
+    let command = mark(&slots, TransitChange::Stray);
+    let asker = Asker::Client(token);
+    core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
+    exempt(core, client);
+    let arrival = Arrival::Flowing;
+    let import = Import {
+        job,
+        client,
+        source,
+        slots,
+        arrival,
+        wanted: None,
+        is_cut_off: false,
+        place: name.map(|_| Place::default()),
+        waits_until_ms: None,
+        served_ms: core.now_ms,
+    };
+    core.migrations.imports.0.push(import);
+    super::hide(core);
+    announcements::tell(core);
+    Ok(token)
+}
+
+/// FEED: runs what came, and gives the answer.
+pub(crate) fn feed(
+    core: &mut Core,
+    client: ClientId,
+    stream: &[u8],
+) -> Result<&'static str, CommandError> {
+    let import = core.migrations.imports.of(client);
+    let Some(import) = import.filter(|import| import.arrival == Arrival::Flowing) else {
+        return Err(NO_IMPORT);
+    };
+    import.job.received(stream.len());
+    let has_clients = core.now_ms - import.served_ms < CLIENTS_COUNT_MS;
+    let slots = import.slots.clone();
+    core.store.set_expiry_rule(ExpiryRule::Ignore);
+    let result = run_all(core, client, &slots, stream);
+    core.choose_expiry_rule();
+    if let Some(import) = core.migrations.imports.of(client) {
+        import.place = import.place.filter(|_| result.is_ok()).map(|place| place.behind(stream));
+    }
+    result.map(|()| if has_clients && has_few_processors() { GENTLY } else { "OK" })
+}
+
+/// RESUME: tells where the stream stands. Nothing more is taken from the former connection.
+pub(crate) fn resume(core: &mut Core, client: ClientId, job: &[u8]) -> Result<Place, CommandError> {
+    let imports = &mut core.migrations.imports;
+    let is_free = imports.of(client).is_none();
+    let named = imports.0.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
+    let Some((place, import)) = named.and_then(|import| Some((import.place?, import))) else {
+        return Err(CommandError::new("ERR no such migration can be resumed here"));
+    };
+    (import.is_cut_off, import.waits_until_ms) = (false, None);
+    let former = std::mem::replace(&mut import.client, client);
+    core.close(former);
+    exempt(core, client);
+    Ok(place)
+}
+
+/// One element of a key can be larger than `maxmemory-clients`.
+fn exempt(core: &mut Core, client: ClientId) {
+    if let Some(client) = core.clients.get_mut(client) {
+        client.is_migration = true;
+    }
+}
+
+/// ABANDON: the attempt ends with this connection.
+pub(crate) fn abandon(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
+    core.migrations.imports.of(client).ok_or(NO_IMPORT)?.place = None;
+    Ok(())
+}
+
+fn run_all(
+    core: &mut Core,
+    client: ClientId,
+    slots: &SlotSet,
+    stream: &[u8],
+) -> Result<(), CommandError> {
+    let mut at = 0;
+    Stream { client, input: stream, parser: &mut Parser::new(), at: &mut at }
+        .run(core, |core, args, _| core.apply_imported(client, slots, args))?;
+    if at < stream.len() {
+        return Err(CommandError::new("ERR the stream of a migration makes no sense"));
+    }
+    Ok(())
+}
+
+/// TAKE: the token hears what becomes of the claim.
+pub(crate) fn take(
+    core: &mut Core,
+    client: ClientId,
+    epoch_max: u64,
+    token: impl FnOnce(&mut Core) -> AnswerToken,
+) -> Result<AnswerToken, CommandError> {
+    if core.migrations.imports.of(client).is_none_or(|import| import.wanted.is_some()) {
+        return Err(NO_IMPORT);
+    }
+    let token = token(core);
+    let offset = core.log.end();
+    if let Some(import) = core.migrations.imports.of(client) {
+        import.wanted = Some((token, epoch_max, offset));
+        import.place = None;
+    }
+    Ok(token)
+}
+
+/// The end of a turn: claims whose data is as safe as this node's writes are.
+pub(super) fn on_turn(core: &mut Core) {
+    if core.migrations.imports.0.is_empty() {
+        return;
+    }
+    note_clients(core);
+    let released = core.log.released();
+    if persistence::owes_base(core) || held_at(&core.shared) == 3 {
+        return;
+    }
+    for import in &mut core.migrations.imports.0 {
+        let Some((_, epoch_max, offset)) = import.wanted else { continue };
+        if offset > released || !import.arrival.take() {
+            continue;
+        }
+        let (slots, from) = (import.slots.clone(), import.source);
+        if held_at(&core.shared) == 4 {
+            core.to_bus.send(ToBus::RestDisk(SLOW_DISK));
+        }
+        core.to_bus.send(ToBus::Command {
+            asker: Asker::Import(import.client),
+            command: ClusterCommand::ClaimSlots { slots, from, epoch_max },
+            facts: CommandFacts::default(),
+        });
+    }
+}
+
+fn note_clients(core: &mut Core) {
+    let imports = &mut core.migrations.imports.0;
+    let is_client = |id: &ClientId| {
+        imports.iter().all(|import| import.client != *id)
+            && core.clients.get(*id).is_some_and(|client| client.kind != ClientKind::Replica)
+    };
+    if core.to_flush.iter().any(is_client) {
+        imports.iter_mut().for_each(|import| import.served_ms = core.now_ms);
+    }
+}
+
+/// The cluster's answer to a claim.
+pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), String>) {
+    let imports = &mut core.migrations.imports.0;
+    // The routing may have told already, and whoever waits has been answered.
+    let Some(import) = imports.iter_mut().find(|import| import.client == client) else { return };
+    let token = import.wanted.take().map(|(token, ..)| token);
+    // What could not be written is tried again by the cluster: the claim may yet count.
+    let is_open = result.as_ref().is_err_and(|text| text == crate::cluster_bus::NOT_DURABLE);
+    if result.is_err() && !is_open {
+        import.arrival.refused();
+    }
+    let is_over = import.is_cut_off && import.arrival.abandoned() == Verdict::Drop;
+    if let Some(token) = token {
+        core.answer(token, |out| match result {
+            Ok(()) => out.simple("TAKEN"),
+            Err(text) if is_open => out.error(&format!("UNSURE {text}")),
+            Err(text) => out.error(&format!("NOTNOW {text}")),
+        });
+    }
+    if is_over {
+        drop_where(core, SOURCE_LEFT, |import| import.client == client);
+    }
+}
+
+/// A connection has ended.
+pub(super) fn on_client_closed(core: &mut Core, client: ClientId) {
+    let Some(import) = core.migrations.imports.of(client) else { return };
+    import.is_cut_off = true;
+    if import.place.is_some() {
+        import.waits_until_ms = Some(core.now_ms + RESUME_MS);
+    } else if import.arrival.abandoned() == Verdict::Drop {
+        tracing::warn!("A slot migration from {} broke off.", import.source);
+        drop_where(core, SOURCE_LEFT, |import| import.client == client);
+    }
+}
+
+/// A new routing is about to count. Attempts whose slots come in the classic way end now: later
+/// they would take those keys with them.
+pub(super) fn before_routing(core: &mut Core, map: &SlotMap) {
+    let is_overtaken = |import: &Import| {
+        let is_mine = |slot| map.owner(slot).is_some_and(|owner| owner.id == map.my_id);
+        let comes = |slot| map.importing_from(slot).is_some() || is_mine(slot);
+        import.arrival == Arrival::Flowing && import.slots.iter().any(comes)
+    };
+    if core.migrations.imports.0.iter().any(is_overtaken) {
+        drop_where(core, "some of the slots come by SETSLOT", is_overtaken);
+    }
+}
+
+/// Who serves which slot has changed.
+pub(super) fn on_routing(core: &mut Core) {
+    if core.migrations.imports.0.is_empty() {
+        return;
+    }
+    let mine = core.routing.slots_of(core.routing.my_id);
+    let imports = std::mem::take(&mut core.migrations.imports.0);
+    let (done, left): (Vec<_>, Vec<_>) =
+        imports.into_iter().partition(|import| import.slots.is_subset(&mine));
+    core.migrations.imports.0 = left;
+    for import in done {
+        tracing::info!("Took {} slots over from {}.", import.slots.len(), import.source);
+        count(core, &import);
+        import.job.ended(JobState::Success, String::new());
+        // The bus thread's answer may be on its way still.
+        if let Some((token, ..)) = import.wanted {
+            core.answer(token, |out| out.simple("TAKEN"));
+        }
+    }
+    let routing = std::sync::Arc::clone(&core.routing);
+    drop_where(core, "the slots belong to another node by now", |import| {
+        let moved = |slot| routing.owner(slot).is_none_or(|owner| owner.id != import.source);
+        // A claim that was answered and is none has lost to a newer one.
+        let is_open = import.arrival != Arrival::Flowing && import.wanted.is_some();
+        !is_open && import.slots.iter().any(moved)
+    });
+}
+
+fn count(core: &Core, import: &Import) {
+    let keys = import.slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
+    import.job.keys_moved.store(keys, Relaxed);
+}
+
+/// Ends the connections of sources that are silent, and counts what has come.
+pub(super) fn cron(core: &mut Core) {
+    core.migrations.imports.0.iter().for_each(|import| count(core, import));
+    let silent = |id: &ClientId| {
+        core.clients.get(*id).is_some_and(|client| core.now_ms - client.active_ms > SILENCE_MS)
+    };
+    let flowing = core.migrations.imports.0.iter().filter(|i| i.wanted.is_none());
+    let gone: Vec<ClientId> = flowing.map(|import| import.client).filter(silent).collect();
+    for client in gone {
+        core.close(client);
+    }
+    let now_ms = core.now_ms;
+    let is_over = |import: &Import| import.waits_until_ms.is_some_and(|until| until < now_ms);
+    if core.migrations.imports.0.iter().any(is_over) {
+        tracing::warn!("A slot migration broke off, and its source has not come back.");
+        drop_where(core, SOURCE_LEFT, is_over);
+    }
+}
+
+/// All keys here are about to be flushed, those on their way in included: their source begins anew.
+pub(super) fn before_flush(core: &mut Core) {
+    drop_where(core, "all keys here were flushed", |_| true);
+}
+
+/// Ends attempts: what came is deleted.
+fn drop_where(core: &mut Core, reason: &str, ends: impl Fn(&Import) -> bool) {
+    let imports = std::mem::take(&mut core.migrations.imports.0);
+    let (over, left): (Vec<_>, Vec<_>) = imports.into_iter().partition(ends);
+    core.migrations.imports.0 = left;
+    for import in over {
+        import.job.ended(JobState::Failed, reason.to_owned());
+        lost_slots::lose(core, &import.slots);
+        core.close(import.client);
+    }
+    super::hide(core);
+}

@@ -1,0 +1,264 @@
+//! Keys of slots that this node lost: deleted in slices, with their effects.
+//!
+//! ```text
+//!   slots lost ──> waiting set ── a slice a turn, a DEL for some keys ──> replicas, file
+//!                      └── a slot that comes back: the rest of it at once, before it is served
+//! ```
+//!
+//! Nobody can reach these keys meanwhile, because commands on them are sent to the new owner. What
+//! would make them reachable again is a new routing, and that is looked at before it counts: keys
+//! that come with the slot must not be mixed with those that it had before.
+//! The DELs are work for the replicas, and keep to the rate of migrations.
+//! Not known here: why slots are lost.
+
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::SlotMap;
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
+
+use super::rate_limit::{self, Allowance, ENTRY_BYTES};
+use crate::engine::core::Core;
+use crate::engine::time_budget::{Pace, has_few_processors};
+
+/// Time for deleting in a turn in which nobody waits for a reply.
+const IDLE_BUDGET: Duration = Duration::from_micros(500);
+/// The same when the node ends.
+const FINISH_BUDGET: Duration = Duration::from_secs(1);
+/// Keys between two looks at the watch.
+const KEYS_PER_LOOK: usize = 64;
+/// Keys that go in one step of eviction.
+const KEYS_FOR_ROOM: usize = 4;
+
+/// Slots whose keys are still to be deleted.
+#[derive(Debug, Default)]
+pub struct Lost {
+    slots: SlotSet,
+    /// The lowest of them: each turn and each eviction asks, and must not search all bits.
+    first: Option<Slot>,
+    deleted: u64,
+    pace: Pace,
+    allowance: Allowance,
+    /// Some of the slots are to come back: the rate does not count.
+    is_awaited: bool,
+}
+
+impl Lost {
+    /// True when there is nothing to do.
+    pub fn is_empty(&self) -> bool {
+        self.first.is_none()
+    }
+
+    /// The slots.
+    pub(super) fn slots(&self) -> &SlotSet {
+        &self.slots
+    }
+
+    pub(super) fn waits_for_time(&self) -> bool {
+        // Even without clients: it begins at the moment when they turn to the new owner, which may
+        // share these processors.
+        let rests = has_few_processors() && !self.is_awaited;
+        !self.is_empty() && (rests || self.allowance.is_spent() || self.pace.has_clients())
+    }
+
+    /// Somebody waits for the end of it.
+    pub(super) fn hurry(&mut self) {
+        self.is_awaited = true;
+    }
+
+    fn add(&mut self, slots: &SlotSet) {
+        self.slots = self.slots.union(slots);
+        self.first = self.slots.iter().next();
+    }
+
+    fn remove(&mut self, slot: Slot) {
+        self.slots.remove(slot);
+        self.first = self.first.and_then(|first| self.slots.next_from(first));
+    }
+}
+
+/// Keys of these slots belong to others now. On a replica they go when its primary says so.
+pub(crate) fn lose(core: &mut Core, slots: &SlotSet) {
+    if core.replication.is_replica() {
+        return;
+    }
+    // Whoever watches one of them would miss what happens to it elsewhere.
+    for (db, key) in core.watched.keys(None) {
+        if slots.contains(key_slot(&key)) {
+            core.watched.touched(db, &key, &mut core.clients);
+        }
+    }
+    let filled = slots.iter().filter(|slot| core.store.slot_len(*slot) > 0).collect();
+    core.migrations.lost.add(&filled);
+    super::hide(core);
+}
+
+/// True when keys of one of these slots are still to be deleted.
+pub(super) fn any_of(core: &Core, slots: &SlotSet) -> bool {
+    core.migrations.lost.slots.intersects(slots)
+}
+
+/// How many keys must go until these slots have none: theirs, and those whose turn comes first.
+pub(super) fn keys_until_gone(core: &Core, slots: &SlotSet) -> u64 {
+    let (mut so_far, mut until_gone) = (0, 0);
+    for slot in core.migrations.lost.slots.union(slots).iter() {
+        let keys = core.store.slot_len(slot) as u64;
+        so_far += keys;
+        if keys > 0 && slots.contains(slot) {
+            until_gone = so_far;
+        }
+    }
+    until_gone
+}
+
+/// True when keys are to be deleted now. While writes are paused the log stands still: a successor
+/// may be about to go on from its end.
+pub(super) fn may_go_on(core: &Core) -> bool {
+    !core.migrations.lost.is_empty() && !core.pauses.writes_paused(core.now_ms)
+}
+
+/// True when a turn is to be made for it.
+pub(super) fn wants_turn(core: &Core) -> bool {
+    may_go_on(core) && !core.migrations.lost.waits_for_time()
+}
+
+/// This node follows another from now on, which says what is to be deleted.
+pub(crate) fn forget(core: &mut Core) {
+    core.migrations.lost = Lost::default();
+}
+
+/// A new routing is about to count: slots that may be filled again are emptied first.
+pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
+    super::import::before_routing(core, map);
+    let strays = &map.transit.strays;
+    if (core.migrations.lost.is_empty() && strays.is_empty()) || core.replication.is_replica() {
+        return;
+    }
+    // SETSLOT IMPORTING may come before anybody has looked after the keys of a lost slot.
+    let comes = |slot: &Slot| map.importing_from(*slot).is_some();
+    let is_news = |slot: &Slot| comes(slot) && core.routing.importing_from(*slot).is_none();
+    let left_behind = strays.difference(&core.migrations.imports.slots());
+    let returns =
+        |slot: &Slot| comes(slot) || map.owner(*slot).is_some_and(|owner| owner.id == map.my_id);
+    let lost = core.migrations.lost.slots.iter().filter(returns);
+    let slots: SlotSet = lost.chain(left_behind.iter().filter(is_news)).collect();
+    for slot in slots.iter() {
+        while delete_some(core, slot, KEYS_PER_LOOK) > 0 {}
+    }
+}
+
+/// The slice of a turn that has taken so long.
+pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
+    let mut pace = std::mem::take(&mut core.migrations.lost.pace);
+    let slice = pace.gentle_slice(core, turn_took, IDLE_BUDGET);
+    core.migrations.lost.pace = pace;
+    let rate = if core.migrations.lost.is_awaited { 0 } else { rate_limit::configured(core) };
+    core.migrations.lost.allowance.refill(rate, core.now_ms);
+    let began = Instant::now();
+    // Some go in every slice: who loses the processor just here would otherwise never get on.
+    while !slice.is_zero()
+        && !core.migrations.lost.allowance.is_spent()
+        && let Some(slot) = core.migrations.lost.first
+    {
+        let bytes = delete_some(core, slot, KEYS_PER_LOOK);
+        core.migrations.lost.allowance.spend(bytes);
+        if began.elapsed() >= slice {
+            break;
+        }
+    }
+}
+
+/// Memory is short: some go at once, before any key that is served. False when there are none.
+pub(crate) fn make_room(core: &mut Core) -> bool {
+    core.migrations.lost.first.map(|slot| delete_some(core, slot, KEYS_FOR_ROOM)).is_some()
+}
+
+/// The node ends: what it leaves on disk is what it owns, if that is soon done. nodes.conf
+/// remembers the rest.
+pub(crate) fn finish(core: &mut Core) {
+    let began = Instant::now();
+    while let Some(slot) = core.migrations.lost.first
+        && began.elapsed() < FINISH_BUDGET
+    {
+        delete_some(core, slot, KEYS_PER_LOOK);
+    }
+}
+
+/// Deletes some keys of a slot; tells their bytes for the rate, 0 when it has no more.
+fn delete_some(core: &mut Core, slot: Slot, count: usize) -> usize {
+    let keys = core.store.keys_in_slot(slot, count);
+    let mut words: Vec<&[u8]> = vec![b"DEL"];
+    for key in &keys {
+        core.store.remove(0, key, core.now_ms);
+        core.touched(0, key);
+        words.push(key);
+    }
+    if let Some(first) = keys.first() {
+        core.record_own_effect(0, first, &words);
+        core.end_unit();
+        // Save points count keys, and the effect has counted for one.
+        core.changes_since_save += keys.len() as u64 - 1;
+    }
+    let lost = &mut core.migrations.lost;
+    lost.deleted += keys.len() as u64;
+    if !keys.is_empty() {
+        return keys.iter().map(|key| key.len() + ENTRY_BYTES).sum();
+    }
+    lost.remove(slot);
+    if lost.is_empty() {
+        lost.is_awaited = false;
+        let deleted = std::mem::take(&mut lost.deleted);
+        tracing::warn!("Deleted {deleted} keys of slots that belong to other nodes now.");
+    }
+    0
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_store::store::Store;
+    use holdfast_store::{HashSeed, StoreConfig};
+
+    use super::*;
+    use crate::engine::core::tests::{core, set};
+
+    const KEYS: usize = 100;
+
+    /// A core with keys in two slots, which has just heard that it has lost that of `{lost}`.
+    fn bereft() -> Core {
+        let mut core = core();
+        set(&mut core, "cluster-enabled", "yes");
+        core.store =
+            Store::new(StoreConfig { databases: 1, cluster: true, seed: HashSeed([0; 16]) });
+        for number in 0..KEYS {
+            for key in [format!("{{lost}}{number}"), format!("{{kept}}{number}")] {
+                core.apply_loaded(&[b"SET", key.as_bytes(), &[b'v'; 1000]]).unwrap();
+            }
+        }
+        lose(&mut core, &[key_slot(b"lost")].into_iter().collect());
+        core
+    }
+
+    /// The story: until the first slice, which a gentle pace puts off, they counted for nothing:
+    /// writes were refused, or keys that are served were evicted in their stead.
+    #[test]
+    fn lost_keys_make_room_before_their_first_slice_and_before_any_other_key() {
+        for policy in ["noeviction", "allkeys-random"] {
+            let mut core = bereft();
+            core.measure_memory();
+            let limit = core.counted_bytes() - KEYS * 1000 / 4;
+            set(&mut core, "maxmemory-policy", policy);
+            set(&mut core, "maxmemory", &limit.to_string());
+            assert!(!crate::engine::keyspace::eviction::is_short(&mut core), "{policy}");
+            assert!(core.store.slot_len(key_slot(b"lost")) < KEYS, "{policy}");
+            assert_eq!(core.store.slot_len(key_slot(b"kept")), KEYS, "{policy}");
+        }
+    }
+
+    #[test]
+    fn each_key_that_goes_counts_towards_a_save_point() {
+        let mut core = bereft();
+        let before = core.changes_since_save;
+        finish(&mut core);
+        assert!(core.migrations.lost.is_empty());
+        assert_eq!(core.changes_since_save - before, KEYS as u64);
+    }
+}

@@ -1,0 +1,77 @@
+//! `holdfast-migration-rate`: so many bytes a second, evenly.
+//!
+//! Time that was not used is not made up for: whoever sets a rate wants no bursts.
+//! Not known here: what the bytes are.
+
+use crate::config::Name;
+use crate::engine::core::Core;
+
+/// Work that the rate holds back is looked at again after so long.
+pub(super) const LOOK_MS: i64 = 4;
+/// The bytes of so much time may go at once.
+const SAVED_MS_MAX: i64 = 2 * LOOK_MS;
+/// What a key costs on its way beside its name and value.
+pub(super) const ENTRY_BYTES: usize = 64;
+
+/// What one kind of work may send.
+#[derive(Debug, Default)]
+pub(super) struct Allowance {
+    /// In thousandths of bytes; below zero after more than was allowed.
+    left: i64,
+    at_ms: i64,
+}
+
+impl Allowance {
+    /// Time has passed; a rate of 0 is no limit.
+    pub(super) fn refill(&mut self, bytes_a_second: i64, now_ms: i64) {
+        let passed_ms = (now_ms - std::mem::replace(&mut self.at_ms, now_ms)).max(0);
+        let within = |ms| bytes_a_second.saturating_mul(ms);
+        self.left = match bytes_a_second {
+            0 => i64::MAX,
+            _ => self.left.saturating_add(within(passed_ms)).min(within(SAVED_MS_MAX)),
+        };
+    }
+
+    pub(super) fn spend(&mut self, bytes: usize) {
+        self.left = self.left.saturating_sub((bytes as i64).saturating_mul(1000));
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        self.left < 0
+    }
+}
+
+/// The bytes a second that are configured.
+pub(super) fn configured(core: &Core) -> i64 {
+    core.config.int(Name::HoldfastMigrationRate).max(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sent(allowance: &mut Allowance, now_ms: i64) -> usize {
+        allowance.refill(1_000_000, now_ms);
+        let send = || (!allowance.is_spent()).then(|| allowance.spend(100));
+        std::iter::from_fn(send).count() * 100
+    }
+
+    /// The story: after the target had stood still, all that the rate had allowed meanwhile went
+    /// at full speed.
+    #[test]
+    fn the_rate_is_kept_and_a_standstill_is_not_made_up_for() {
+        let mut allowance = Allowance::default();
+        let looks = (1..=1000 / LOOK_MS).map(|look| sent(&mut allowance, look * LOOK_MS));
+        assert_eq!(looks.sum::<usize>(), 1_000_100);
+        assert_eq!(sent(&mut allowance, 60_000), 8100);
+    }
+
+    #[test]
+    fn a_large_value_is_paid_off_unless_the_limit_is_lifted() {
+        let mut allowance = Allowance::default();
+        allowance.spend(5_000_000);
+        assert_eq!(sent(&mut allowance, 4000), 0);
+        allowance.refill(0, 4000);
+        assert!(!allowance.is_spent());
+    }
+}

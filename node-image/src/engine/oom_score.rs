@@ -1,0 +1,62 @@
+//! `oom-score-adj`: how willingly the kernel ends this process when memory runs out.
+//!
+//! The values are for a primary, for a replica, and for a forked child, of which there is none.
+//! What the process had before is put back when the directive is turned off. Not known here: who
+//! may change it.
+
+use crate::config::{Config, Name};
+use crate::engine::core::Core;
+
+const FILE: &str = "/proc/self/oom_score_adj";
+
+/// The kernel's bound in both directions.
+const MAX: i32 = 1000;
+
+/// What is remembered about the score.
+#[derive(Debug, Default)]
+pub struct OomScore {
+    /// The score before we changed it; none while we have not.
+    base: Option<i32>,
+}
+
+/// Sets the score that the configuration and the role ask for.
+pub fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
+    let wish = config.text(Name::OomScoreAdj);
+    let base = core.oom_score.base;
+    if wish == "no" {
+        if let Some(base) = base {
+            write(base)?;
+            core.oom_score.base = None;
+        }
+        return Ok(());
+    }
+    let base = match base {
+        Some(base) => base,
+        None => read()?,
+    };
+    let place = usize::from(core.replication.is_replica());
+    let values = config.text(Name::OomScoreAdjValues);
+    let value = values.split_whitespace().nth(place).and_then(|word| word.parse::<i32>().ok());
+    let value = value.unwrap_or(0);
+    let score = if wish == "absolute" { value } else { base + value };
+    write(score.clamp(-MAX, MAX))?;
+    core.oom_score.base = Some(base);
+    Ok(())
+}
+
+/// The role has changed.
+pub fn follow_role(core: &mut Core) {
+    let config = std::sync::Arc::clone(&core.config);
+    if let Err(error) = apply(core, &config) {
+        tracing::warn!("failed to set {FILE}: {error}");
+    }
+}
+
+fn read() -> std::io::Result<i32> {
+    let text = std::fs::read_to_string(FILE)?;
+    text.trim().parse().map_err(std::io::Error::other)
+}
+
+fn write(score: i32) -> std::io::Result<()> {
+    std::fs::write(FILE, format!("{score}\n"))
+}

@@ -1,0 +1,468 @@
+//! Persistence on the core's side: what goes to the append-only file, what waits for it, when it
+//! is rewritten, and what INFO says about all of it.
+//!
+//! At the end of each turn the effects of the turn go to the disk thread as one message. The turn's
+//! replies are held until that thread has written them, and under `appendfsync always` until it has
+//! synced them (`held_output.rs`). Until the `has-data` mark is set they also wait for the
+//! [`data_marker`].
+//! Not known here: the disk ([`crate::disk`]), the formats (`holdfast-store`).
+
+pub mod boot;
+pub mod data_marker;
+pub(crate) mod faults;
+pub(crate) mod held_output;
+mod info;
+mod reload;
+pub(crate) mod rewrite;
+pub mod save;
+pub mod snapshot;
+
+use std::path::PathBuf;
+
+use crate::commands::AnswerToken;
+use crate::config::{Config, Name};
+use crate::disk::aof_files::AofNames;
+use crate::disk::batch_writer::{self, Scribe};
+use crate::disk::{Fsync, ToDisk};
+use crate::engine::core::Core;
+use crate::engine::shutdown;
+use held_output::hold;
+use rewrite::{Rewrite, may_rewrite, outgrown, start_rewrite};
+use snapshot::{Purpose, Snapshots};
+
+pub use boot::{BootError as LoadError, await_adoption, load};
+pub(crate) use faults::on_file_written;
+pub use faults::refuse_write;
+pub(crate) use held_output::{on_synced, on_written};
+pub use info::append_info;
+pub(crate) use reload::want_reload;
+pub use rewrite::{
+    durable_offset, lacks_first_base, owes_base, owes_file, want_rewrite, wants_turn,
+};
+pub(crate) use rewrite::{on_base, on_rewrite_ended};
+
+/// Bytes for the file that the disk may leave waiting; above it, writes wait
+/// (`engine/dispatch/backpressure.rs`).
+const WAITING_BYTES_MAX: i64 = 64 << 20;
+/// When the disk is asked again to put an old set aside.
+const CONDEMN_AGAIN_MS: i64 = 1000;
+
+/// What the core knows about its files.
+pub struct Persistence {
+    /// Snapshots that run.
+    pub snapshots: Snapshots,
+    /// The snapshot file.
+    pub save: save::SaveState,
+    /// The `has-data` mark.
+    pub mark: data_marker::Mark,
+    pub(crate) boot: boot::Boot,
+    aof: Aof,
+    held: held_output::Held,
+    size_sample: faults::SizeSample,
+    /// Offset of the last MULTI of the primary's stream.
+    pub(crate) transaction_start: u64,
+}
+
+/// The append-only file.
+#[derive(Debug)]
+struct Aof {
+    /// The disk thread has a set open.
+    open: bool,
+    /// Who asked for the file to be loaded, see [`want_reload`].
+    reload: Vec<AnswerToken>,
+    scribe: Scribe,
+    policy: Fsync,
+    /// Offset of the log up to which the disk thread has been given everything.
+    given: u64,
+    written: u64,
+    synced: u64,
+    /// Sets that the disk thread has not begun yet. Until it has, its offsets are of an older log.
+    begins: u32,
+    rewrite: Option<Rewrite>,
+    /// A rewrite is to begin at the end of this turn, or as soon as it can.
+    wanted: bool,
+    /// Why the last rewrite failed.
+    rewrite_error: Option<String>,
+    last_rewrite_s: i64,
+    retry_at_ms: i64,
+    rewrites: u64,
+    attempts: u64,
+    /// First bases in a row that failed.
+    failures: u32,
+    /// A file that held everything has stood since it was switched on: writers count on it.
+    is_promised: bool,
+    /// The node has got other data, and a start might still find the old. Until that is over it
+    /// has no copy, as far as others hear.
+    is_condemning: bool,
+    /// In a cluster: the set on the disk is not written to. With the first change that it misses it
+    /// is put aside, since a later start with the file switched on would bring old data back.
+    misses_changes: bool,
+    /// When the disk is asked again, after it has refused.
+    condemn_at_ms: Option<i64>,
+    refused: Option<String>,
+    failed: Option<String>,
+    /// There is no file that holds everything, although there should be.
+    lost: Option<String>,
+    bytes: u64,
+    base_bytes: u64,
+}
+
+impl Persistence {
+    /// Nothing is open and nothing is loaded.
+    pub fn new(config: &Config) -> Self {
+        Persistence {
+            snapshots: Snapshots::default(),
+            save: save::SaveState::default(),
+            mark: data_marker::Mark::default(),
+            boot: boot::Boot::default(),
+            held: held_output::Held::default(),
+            size_sample: faults::SizeSample::default(),
+            transaction_start: 0,
+            aof: Aof {
+                open: false,
+                reload: Vec::new(),
+                scribe: Scribe::default(),
+                policy: Fsync::of(config),
+                given: 0,
+                written: 0,
+                synced: 0,
+                begins: 0,
+                rewrite: None,
+                wanted: false,
+                rewrite_error: None,
+                last_rewrite_s: -1,
+                retry_at_ms: 0,
+                rewrites: 0,
+                attempts: 0,
+                failures: 0,
+                is_promised: false,
+                is_condemning: false,
+                misses_changes: false,
+                condemn_at_ms: None,
+                refused: None,
+                failed: None,
+                lost: None,
+                bytes: 0,
+                base_bytes: 0,
+            },
+        }
+    }
+
+    pub(crate) fn on_write_refused(&mut self, error: String) {
+        self.aof.refused = Some(error);
+    }
+
+    pub(crate) fn on_write_resumed(&mut self) {
+        self.aof.refused = None;
+    }
+
+    pub(crate) fn on_begun(&mut self) {
+        self.aof.begins = self.aof.begins.saturating_sub(1);
+    }
+
+    pub(crate) fn on_sizes(&mut self, bytes: u64, base_bytes: u64) {
+        (self.aof.bytes, self.aof.base_bytes) = (bytes, base_bytes);
+    }
+
+    /// The start has read the set and opened it.
+    pub(crate) fn set_loaded(&mut self, offset: u64) {
+        self.set_open(offset);
+        self.aof.is_promised = true;
+    }
+
+    /// The start has opened no set, though one may lie there.
+    pub(crate) fn set_left(&mut self) {
+        self.aof.misses_changes = true;
+    }
+
+    fn set_open(&mut self, offset: u64) {
+        self.aof.open = true;
+        self.aof.given = offset;
+        self.aof.written = offset;
+        self.aof.synced = offset;
+        self.aof.scribe.begin(offset);
+    }
+
+    pub(crate) fn policy(&self) -> Fsync {
+        self.aof.policy
+    }
+
+    /// True while effects are written to a file, or will be from now on, or the first of them is
+    /// waited for.
+    pub(crate) fn reads_log(&self) -> bool {
+        let aof = &self.aof;
+        let is_written = aof.open || aof.wanted || aof.rewrite.is_some();
+        is_written || aof.misses_changes || !self.mark.is_settled()
+    }
+
+    /// True when the file has the log, at least from its last rewrite on. While the first base is
+    /// written, the set that can be found holds another log.
+    pub fn keeps_log(&self) -> bool {
+        let is_begun = self.aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_first);
+        self.aof.open && !is_begun && self.aof.failed.is_none()
+    }
+
+    /// True when nothing counts any more that is written.
+    pub fn has_failed(&self) -> bool {
+        self.aof.failed.is_some()
+    }
+
+    /// True while a rewrite runs.
+    pub fn is_rewriting(&self) -> bool {
+        self.aof.rewrite.is_some()
+    }
+}
+
+/// Names of the set.
+pub fn names(config: &Config) -> AofNames {
+    AofNames {
+        dir: PathBuf::from(config.text(Name::Dir)),
+        directory: config.text(Name::Appenddirname).to_owned(),
+        stem: config.text(Name::Appendfilename).to_owned(),
+        snapshot: config.text(Name::Dbfilename).to_owned(),
+        plain_base: !config.yes(Name::AofUseRdbPreamble),
+    }
+}
+
+/// The end of a turn: hands its effects to the disk thread, moves snapshots on.
+pub fn on_turn(core: &mut Core) {
+    if boot::is_loading(core) {
+        return;
+    }
+    let policy = Fsync::of(&core.config);
+    if std::mem::replace(&mut core.persistence.aof.policy, policy) != policy {
+        core.to_disk.send(ToDisk::Fsync(policy));
+    }
+    append(core);
+    if core.persistence.aof.misses_changes && data_marker::has_effect(core) {
+        put_aside(core);
+    }
+    let aof = &mut core.persistence.aof;
+    // Until its first base is complete, a set is not whole.
+    let settled = !aof.wanted && aof.rewrite.is_none();
+    let open = aof.open || !core.config.yes(Name::Appendonly);
+    if !aof.reload.is_empty() && open && settled {
+        let asked = std::mem::take(&mut aof.reload);
+        reload::reload(core, asked);
+    }
+    data_marker::on_turn(core);
+    if may_rewrite(core) {
+        start_rewrite(core);
+    }
+    hold(core);
+}
+
+fn append(core: &mut Core) {
+    let end = core.log.end();
+    if !core.persistence.aof.open || core.persistence.aof.given == end {
+        core.persistence.aof.given = end;
+        return;
+    }
+    let (complete, turn) = (complete_end(core), core.log.turn());
+    let (whole, unfinished) = turn.split_at(turn.partition_point(|at| at.range.end <= complete));
+    let aof = &mut core.persistence.aof;
+    // Otherwise the scribe has the first commands of a transaction that is still open.
+    let is_due = std::mem::replace(&mut aof.given, end) < complete;
+    whole.iter().for_each(|entry| aof.scribe.write(&core.log, entry));
+    if is_due && core.config.yes(Name::AofTimestampEnabled) {
+        aof.scribe.stamp(core.now_ms / 1000);
+    }
+    let batch = is_due.then(|| aof.scribe.take(core.replication.history.names()));
+    unfinished.iter().for_each(|entry| aof.scribe.write(&core.log, entry));
+    if let Some(batch) = batch {
+        send(core, batch, complete);
+    }
+}
+
+fn send(core: &mut Core, batch: Option<batch_writer::Batch>, end: u64) {
+    let bytes = batch.as_ref().map_or(0, |batch| batch.bytes.len());
+    let was_backlogged = is_backlogged(core);
+    core.shared.stats.aof_waiting_bytes.add(bytes as i64);
+    core.shared.stats.aof_delays.add(u64::from(!was_backlogged && is_backlogged(core)));
+    core.to_disk.send(ToDisk::Append { batch, end });
+}
+
+/// The last act of a log: the file says that nobody has more of it than is in it.
+pub fn close_log(core: &mut Core) {
+    append(core);
+    let (end, names) = (core.log.end(), core.replication.history.names());
+    // A file without its first base means nothing yet.
+    if core.persistence.aof.open
+        && !lacks_first_base(core)
+        && let Some(batch) = core.persistence.aof.scribe.finish(names, end)
+    {
+        send(core, Some(batch), end);
+    }
+}
+
+/// True while the disk has left so many bytes waiting that no more may join them.
+pub fn is_backlogged(core: &Core) -> bool {
+    let bytes_max = core.memory.allowance(WAITING_BYTES_MAX as usize);
+    core.shared.stats.aof_waiting_bytes.get() > bytes_max as i64
+}
+
+/// True while clients that would write must wait for the file.
+pub fn holds_writers(core: &Core) -> bool {
+    is_backlogged(core) || rewrite::holds_writers(core)
+}
+
+pub(crate) fn on_sync_failed(core: &mut Core, error: String) {
+    tracing::error!("{error}; nothing is acknowledged any more, the node ends");
+    core.persistence.aof.failed = Some(error);
+    core.log.hold_replies(true);
+    shutdown::give_way(core);
+}
+
+/// Somebody has deleted the file under the node, perhaps with its directory. The data is whole in
+/// memory: it goes into a new set, and until that stands nothing may be added.
+pub(crate) fn on_vanished(core: &mut Core) {
+    const WHY: &str = "the append only file has vanished; a new one is being written";
+    tracing::error!("{WHY}");
+    held_output::abandon(core);
+    // Replies behind a full socket or a missing lease must not acknowledge a write either.
+    let owed = core.clients.iter().filter(|client| client.speaks_of_writes);
+    owed.map(|client| client.id).collect::<Vec<_>>().into_iter().for_each(|id| core.close(id));
+    snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
+    let aof = &mut core.persistence.aof;
+    aof.rewrite = None;
+    aof.open = false;
+    aof.lost = Some(WHY.to_owned());
+    aof.wanted = core.config.yes(Name::Appendonly);
+}
+
+/// The store was replaced by another one (a full sync): what the file holds belongs to the old
+/// data. A new set begins; the old one stays until the new base is complete, so that a crash finds
+/// one or the other and never a mixture. In a cluster it finds none instead of the old one: this
+/// node may be the primary by then, and everybody would get what it finds. What a client may be
+/// told of its writes meanwhile is said in [`rewrite`].
+pub fn on_new_data(core: &mut Core) {
+    core.memory.has_discarded = false;
+    data_marker::on_data(core);
+    snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
+    // A snapshot that is on its way holds the old data.
+    save::give_up(core);
+    save::soon(core);
+    let aof = &mut core.persistence.aof;
+    aof.rewrite = None;
+    aof.wanted = aof.open || core.config.yes(Name::Appendonly);
+    aof.open = false;
+    aof.given = core.log.end();
+    if core.is_cluster() {
+        core.persistence.aof.is_condemning = true;
+        // Whatever becomes of the order, the old set gets nothing more.
+        core.to_disk.send(ToDisk::Close);
+        put_aside(core);
+    }
+}
+
+/// From now on a start finds no set, until a new one has its first base.
+fn put_aside(core: &mut Core) {
+    core.persistence.aof.misses_changes = false;
+    core.to_disk.send(ToDisk::Condemn { names: names(&core.config) });
+}
+
+/// True when no append-only file gets the effects from now on: a snapshot of this moment holds all
+/// that any set does.
+fn keeps_no_file(core: &mut Core) -> bool {
+    close_unwished(core);
+    !core.persistence.aof.open && !core.config.yes(Name::Appendonly)
+}
+
+/// The snapshot file is there. Where it is newer than the append-only file, the next start shall
+/// begin with it, also when the append-only file has been switched on by then.
+fn on_saved(core: &mut Core, outdates_file: bool) {
+    if outdates_file && core.is_cluster() {
+        core.to_disk.send(ToDisk::Retire { names: names(&core.config) });
+    }
+}
+
+/// True while a start might find data that this node does not have any more, or find none and
+/// take that for all that there ever was.
+pub(crate) fn is_condemning(core: &Core) -> bool {
+    core.persistence.aof.is_condemning || core.persistence.mark.is_pending()
+}
+
+/// The disk thread has put the old set aside, or could not.
+pub(crate) fn on_condemned(core: &mut Core, result: Result<(), String>) {
+    let aof = &mut core.persistence.aof;
+    match result {
+        Ok(()) => aof.is_condemning = false,
+        Err(error) => {
+            tracing::error!(
+                "failed to put the old append only file aside, and a replica cannot take its \
+                 primary's place before that: {error}"
+            );
+            aof.condemn_at_ms = Some(core.now_ms + CONDEMN_AGAIN_MS);
+        }
+    }
+}
+
+/// The beat of the clock, several times a second.
+pub fn cron(core: &mut Core) {
+    if boot::is_loading(core) {
+        return;
+    }
+    let wished = core.config.yes(Name::Appendonly);
+    let aof = &mut core.persistence.aof;
+    if !wished {
+        // Who switches the file off wants to write without it.
+        aof.lost = None;
+        aof.is_promised = false;
+    }
+    if !wished && aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_kept) {
+        // Those who read logs know this moment by Redis' words for it.
+        tracing::info!("The rewrite is given up with its file (in Redis: Killing AOF child)");
+        rewrite::give_up(core);
+    }
+    close_unwished(core);
+    let aof = &mut core.persistence.aof;
+    if core.now_ms >= aof.retry_at_ms && aof.rewrite.is_none() {
+        aof.wanted |= wished && (!aof.open || outgrown(aof, &core.config));
+    }
+    if core.persistence.aof.condemn_at_ms.take_if(|at_ms| *at_ms <= core.now_ms).is_some() {
+        core.to_disk.send(ToDisk::Condemn { names: names(&core.config) });
+    }
+    data_marker::cron(core);
+    save::cron(core);
+    held_output::cron(core);
+    faults::publish(core);
+}
+
+/// The configuration has changed. A file that is switched on begins with this turn, so that the
+/// next request can see it.
+pub fn on_config(core: &mut Core) {
+    let begins = core.config.yes(Name::Appendonly) && !boot::is_loading(core);
+    let aof = &mut core.persistence.aof;
+    if begins && !aof.open && aof.rewrite.is_none() && !std::mem::replace(&mut aof.wanted, true) {
+        tracing::info!("AOF background was scheduled: the file begins with a snapshot");
+    }
+}
+
+fn close_unwished(core: &mut Core) {
+    let aof = &core.persistence.aof;
+    if !core.config.yes(Name::Appendonly) && !aof.wanted && aof.rewrite.is_none() {
+        close(core);
+    }
+}
+
+fn close(core: &mut Core) {
+    if std::mem::take(&mut core.persistence.aof.open) {
+        core.persistence.aof.misses_changes = core.is_cluster();
+        // The next write makes the file worthless.
+        save::soon(core);
+        core.to_disk.send(ToDisk::Close);
+        hold(core);
+    }
+}
+
+/// True while a transaction of the primary's stream is half received: no cut of the data can
+/// stand between its MULTI and its EXEC in the log.
+pub fn is_inside_transaction(core: &Core) -> bool {
+    core.clients.get(core.primary_client).is_some_and(|client| client.multi.is_some())
+}
+
+/// End of the log, without a transaction that is half received.
+fn complete_end(core: &Core) -> u64 {
+    let end = core.log.end();
+    if is_inside_transaction(core) { core.persistence.transaction_start.min(end) } else { end }
+}

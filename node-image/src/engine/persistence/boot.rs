@@ -1,0 +1,436 @@
+//! Loading at start: from the append-only set, or from the snapshot file, in slices.
+//!
+//! Between slices of a few milliseconds the event loop turns, so that the node answers `-LOADING`
+//! and its probes meanwhile. When all is read, the set is opened for appending, the bus thread
+//! hears
+//! what was found, and the node is ready. What cannot be read ends the node: serving without data
+//! that is on the disk is how replicas get wiped.
+//! Not known here: formats; what a lame node does.
+
+use std::collections::VecDeque;
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::{Duration, Instant};
+
+use holdfast_store::aof::Manifest;
+use holdfast_store::aof::batch::BatchLine;
+use holdfast_store::store::LOOK_AHEAD_MAX;
+
+use super::{data_marker, held_output, names, save};
+use crate::cluster_bus::ToBus;
+use crate::commands::Origin;
+use crate::config::Name;
+use crate::disk::aof_files::{self, AofError, AofSet};
+use crate::disk::load::read_ahead::{Ahead, Part};
+use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader, LogEnd};
+use crate::disk::{ToDisk, mark_path, snapshot_path};
+use crate::engine::core::Core;
+use crate::engine::replication;
+use crate::engine::scripting::functions::Existing;
+
+/// Time for loading between two turns of the event loop.
+const TURN_BUDGET: Duration = Duration::from_millis(10);
+
+/// The running or finished load.
+#[derive(Debug, Default)]
+pub(crate) struct Boot {
+    is_loading: bool,
+    /// Bytes read, bytes in all.
+    progress: (u64, u64),
+    began_ms: i64,
+    keys: u64,
+    /// Keys that were left out, since their time was over.
+    expired: u64,
+    /// Their databases and names, while the backlog can hold their ends, and the bytes of these.
+    left_out: (Vec<(usize, Vec<u8>)>, usize),
+}
+
+/// What the data that is read meets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Over {
+    /// Nothing.
+    Nothing,
+    /// Data that stays: a name that both have is an error.
+    Kept,
+    /// Data that gives way where both have a name.
+    Merge,
+}
+
+/// Data that is there and cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum BootError {
+    /// The set of files is not whole.
+    #[error(transparent)]
+    Set(#[from] AofError),
+    /// A file cannot be read.
+    #[error(transparent)]
+    File(#[from] LoadError),
+    /// What was read makes no sense here.
+    #[error("{0}")]
+    Content(String),
+}
+
+/// Waits while the volume belongs to another cluster, as the bus thread says.
+pub fn await_adoption(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) {
+    // Nothing may be written over data that nobody has read.
+    core.persistence.boot.is_loading = true;
+    while core.shared.bus.state().stays_out && core.exit_code.is_none() {
+        turn(core);
+    }
+}
+
+/// Loads everything; `turn` lets the event loop turn once. An error means that the node must not
+/// serve.
+pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), BootError> {
+    core.persistence.boot.began_ms = core.now_ms;
+    core.persistence.save.begin(core.now_ms);
+    save::remove_abandoned(&core.config);
+    let (manifest, loader) = source(core)?;
+    let found = loader.is_some();
+    let loader = loader.unwrap_or_else(|| Loader::of(VecDeque::new(), options(core)));
+    core.persistence.boot.is_loading = true;
+    let mut end = read(core, loader, Over::Nothing, turn)?;
+    if core.exit_code.is_some() {
+        return Ok(());
+    }
+    core.persistence.boot.is_loading = false;
+    if let Some(end) = &mut end
+        && manifest.is_some()
+        && !core.config.yes(Name::Appendonly)
+    {
+        // The set will not hear that the log goes on, and might be read again.
+        end.is_orderly = false;
+    }
+    let stream_db = core.clients.get(core.loader_client).map_or(0, |loader| loader.db);
+    replication::resume::resume(core, end, stream_db);
+    log_left_out(core);
+    finish(core, manifest, found, end.is_some_and(|end| end.is_orderly))
+}
+
+/// What the start reads, with its manifest where that is a set. In a cluster the set counts also
+/// where the append-only file is switched off by now: with the first change that a set misses it
+/// is put aside, and a newer snapshot removes it, so that what is still there is the newest. Beside
+/// one that was put aside a snapshot is older still.
+fn source(core: &Core) -> Result<(Option<Manifest>, Option<Loader>), BootError> {
+    let names = names(&core.config);
+    let counts = core.config.yes(Name::Appendonly)
+        || core.is_cluster() && aof_files::outdates_snapshot(&names);
+    if !counts {
+        let snapshot = snapshot_path(&core.config);
+        let limits = core.store.limits();
+        return Ok((None, snapshot.is_file().then(|| Loader::of_snapshot(snapshot, limits))));
+    }
+    let manifest = aof_files::find(&names)?;
+    if manifest.is_none() && aof_files::outdates_snapshot(&names) {
+        let place = names.path("");
+        tracing::warn!("What is in {} misses later changes and is not read", place.display());
+    }
+    let loader = manifest.as_ref().map(|found| Loader::of_set(&names, found, options(core)));
+    Ok((manifest, loader))
+}
+
+fn options(core: &Core) -> LoadOptions {
+    let cut_torn_tail = core.config.yes(Name::AofLoadTruncated);
+    LoadOptions { cut_torn_tail, limits: core.store.limits() }
+}
+
+/// Reads the snapshot file in one go (DEBUG RELOAD), over what is in the store.
+pub(crate) fn reload_snapshot(core: &mut Core, over: Over) -> Result<(), BootError> {
+    let path = snapshot_path(&core.config);
+    let loader = Loader::of_snapshot(path, core.store.limits());
+    read(core, loader, over, &mut |_| {}).map(drop)
+}
+
+/// Reads the append-only set into an empty store, in one go (DEBUG LOADAOF).
+pub(super) fn reload_set(core: &mut Core) -> Result<(), BootError> {
+    let names = names(&core.config);
+    let Some(manifest) = aof_files::find(&names)? else { return Ok(()) };
+    if let Some(client) = core.clients.get_mut(core.loader_client) {
+        // The file selects its databases itself and begins in the first one.
+        client.db = 0;
+    }
+    let options = LoadOptions { cut_torn_tail: false, limits: core.store.limits() };
+    let loader = Loader::of_set(&names, &manifest, options);
+    read(core, loader, Over::Nothing, &mut |_| {}).map(drop)
+}
+
+/// True until the start has read its data.
+pub(crate) fn is_loading(core: &Core) -> bool {
+    core.persistence.boot.is_loading
+}
+
+/// Takes everything in, unless the node is to end meanwhile, and tells where the log ends.
+fn read(
+    core: &mut Core,
+    loader: Loader,
+    over: Over,
+    turn: &mut dyn FnMut(&mut Core),
+) -> Result<Option<LogEnd>, BootError> {
+    let failed = |why: String| BootError::Content(format!("failed to read the files: {why}"));
+    let ahead = Ahead::start(loader).map_err(|error| failed(error.to_string()))?;
+    let mut turned = Instant::now();
+    loop {
+        let part = match ahead.parts.recv_timeout(TURN_BUDGET) {
+            Ok(part) => part,
+            Err(RecvTimeoutError::Timeout) => Part::default(),
+            Err(error) => return Err(failed(error.to_string())),
+        };
+        core.persistence.boot.progress = core.persistence.boot.progress.max(part.progress);
+        let (read, total) = core.persistence.boot.progress;
+        core.shared.stats.loaded_percent.set((read * 100 / total.max(1)) as i64);
+        let mut left = part.loaded.into_iter();
+        loop {
+            // Most data is in the first database; elsewhere nothing is lost but a little time.
+            core.store.look_ahead(0, left.as_slice().iter().filter_map(|(one, _)| key_of(one)));
+            for (loaded, end) in left.by_ref().take(LOOK_AHEAD_MAX) {
+                let end = end.filter(|_| matches!(loaded, Loaded::Command(_)));
+                take(core, loaded, over)
+                    .map_err(|why| BootError::Content(why + &advice(ahead.last_file().zip(end))))?;
+            }
+            if turned.elapsed() >= TURN_BUDGET {
+                turn(core);
+                turned = Instant::now();
+            }
+            if core.exit_code.is_some() {
+                return Ok(None);
+            }
+            if left.len() == 0 {
+                break;
+            }
+        }
+        if let Some(end) = part.end {
+            return Ok(end?);
+        }
+    }
+}
+
+/// The key that it is most likely about.
+fn key_of(loaded: &Loaded) -> Option<&[u8]> {
+    match loaded {
+        Loaded::Entry { key, .. } => Some(key),
+        Loaded::Command(args) => args.get(1).map(Vec::as_slice),
+        _ => None,
+    }
+}
+
+/// How to start without a command that fails. Where other files follow, cutting this one would
+/// leave a gap.
+fn advice(place: Option<(&Path, u64)>) -> String {
+    let Some((path, end)) = place else { return String::new() };
+    format!(
+        ". A replica or a backup may have newer data; `holdfast-node check-aof --fix --before={} \
+         {}` gives up this command and what follows, and keeps a copy",
+        end.saturating_sub(1),
+        path.display()
+    )
+}
+
+fn take(core: &mut Core, loaded: Loaded, over: Over) -> Result<(), String> {
+    let delay_us = core.config.int(Name::KeyLoadDelay).max(0) as u64;
+    if delay_us > 0 {
+        std::thread::sleep(Duration::from_micros(delay_us));
+    }
+    match loaded {
+        Loaded::Entry { db, key, value, expires_at_ms, usage } => {
+            let db = db as usize;
+            if db >= core.store.config().databases {
+                return Err(format!("the data has a database {db}, this node has not"));
+            }
+            if over == Over::Kept && core.store.contains(db, &key, core.now_ms) {
+                return Err(format!("there is a key '{}' already", key.escape_ascii()));
+            }
+            if expires_at_ms.is_some_and(|at_ms| at_ms < core.now_ms as u64) && is_primary(core) {
+                leave_out(core, db, key);
+                return Ok(());
+            }
+            let expiry_ms = expires_at_ms.map(|at_ms| i64::try_from(at_ms).unwrap_or(i64::MAX));
+            core.store.insert(db, &key, value, expiry_ms, core.now_ms);
+            if let Some(usage) = usage {
+                core.store.set_usage(db, &key, usage, core.now_ms);
+            }
+            core.persistence.boot.keys += 1;
+        }
+        Loaded::Command(args) => {
+            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            core.apply_loaded(&args).map_err(|error| {
+                let name = args.first().copied().unwrap_or_default().escape_ascii();
+                if error.as_str().starts_with("ERR unknown command") {
+                    return format!("Unknown command '{name}' reading the append only file");
+                }
+                format!("the append only file has a '{name}' that fails: {}", error.as_str())
+            })?;
+        }
+        Loaded::Libraries(sources) => {
+            let existing = if over == Over::Merge { Existing::Replace } else { Existing::Keep };
+            let loaded = core.functions.put(&core.config, &sources, existing, Origin::Load);
+            loaded.map_err(|error| {
+                format!("a library of functions cannot be loaded: {}", error.as_str())
+            })?;
+        }
+        // A file that is read again later (DEBUG LOADAOF) tells the log nothing new.
+        Loaded::Log { begin, bytes } if is_loading(core) => core.log.restore(begin, &bytes),
+        Loaded::Log { .. } => {}
+        Loaded::Aux(key, value) if key == b"repl-stream-db" && is_loading(core) => {
+            let db = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
+            if let Some(loader) = core.clients.get_mut(core.loader_client) {
+                loader.db = db.unwrap_or(0);
+            }
+        }
+        Loaded::Aux(..) => {}
+    }
+    Ok(())
+}
+
+fn leave_out(core: &mut Core, db: usize, key: Vec<u8>) {
+    const DEL_BYTES: usize = b"*2\r\n$3\r\nDEL\r\n$1\r\n\r\n".len();
+    let boot = &mut core.persistence.boot;
+    boot.expired += 1;
+    if !boot.is_loading {
+        // A file that is merged in leaves the key that is there.
+        if !core.store.contains(db, &key, core.now_ms) {
+            core.unit.push_loose(db, None, &[&b"DEL"[..], &key]);
+        }
+        return;
+    }
+    let (keys, bytes) = &mut boot.left_out;
+    *bytes += DEL_BYTES + key.len();
+    if *bytes <= core.log.backlog_bytes_max() {
+        keys.push((db, key));
+    }
+}
+
+/// Replicas that go on from the snapshot's place still have the keys that were left out, and never
+/// end one by themselves. They hear of each, or of too many by a full sync.
+fn log_left_out(core: &mut Core) {
+    let (keys, bytes) = std::mem::take(&mut core.persistence.boot.left_out);
+    if bytes > core.log.backlog_bytes_max() {
+        return core.log.pass(bytes);
+    }
+    for (db, key) in keys {
+        core.unit.push_loose(db, None, &[&b"DEL"[..], &key]);
+        core.end_unit();
+    }
+}
+
+/// A node of its own, which alone says when its keys are gone. A replica hears of it, and what
+/// comes before may still need the key; and so may the commands behind the base of an append-only
+/// file.
+fn is_primary(core: &Core) -> bool {
+    let follows = core.is_cluster() || !core.config.text(Name::Replicaof).is_empty();
+    !follows && !core.replication.is_replica() && !core.config.yes(Name::Appendonly)
+}
+
+fn finish(
+    core: &mut Core,
+    manifest: Option<Manifest>,
+    found: bool,
+    was_orderly: bool,
+) -> Result<(), BootError> {
+    let (bytes, _) = core.persistence.boot.progress;
+    let seconds = (core.now_ms - core.persistence.boot.began_ms) as f64 / 1000.0;
+    if found {
+        let source = if manifest.is_some() { "append only file" } else { "disk" };
+        tracing::info!("DB loaded from {source}: {seconds:.3} seconds, {bytes} bytes");
+    }
+    if core.config.yes(Name::Appendonly) && is_bereft(core, found) {
+        // The set begins once there is data: see `rewrite::may_rewrite`. It is owed until then.
+        aof_files::tidy(&names(&core.config))?;
+        core.persistence.aof.wanted = true;
+        core.persistence.aof.is_promised = true;
+    } else if core.config.yes(Name::Appendonly) {
+        let mut set = AofSet::open(names(&core.config), manifest)?;
+        let offset = core.log.end();
+        if was_orderly {
+            reopen_log(core, &mut set)?;
+        }
+        let (bytes, base_bytes) = set.sizes();
+        core.to_disk.send(ToDisk::Fsync(core.persistence.policy()));
+        core.to_disk.send(ToDisk::Open { set: Box::new(set), offset });
+        core.persistence.set_loaded(offset);
+        core.persistence.on_sizes(bytes, base_bytes);
+    } else if core.is_cluster() {
+        core.persistence.set_left();
+        if manifest.is_some() {
+            super::save::soon(core);
+        }
+    }
+    core.changes_since_save = 0;
+    if found && !core.store.is_empty() {
+        core.replication.held.loaded();
+    }
+    announce(core, found);
+    Ok(())
+}
+
+/// A log that was closed in an orderly way goes on under its id. From now on replicas may have more
+/// of it than the file, so the file must not say any longer that it is closed: else the next life
+/// would take them for its own after a crash.
+fn reopen_log(core: &mut Core, set: &mut AofSet) -> Result<(), AofError> {
+    let names = Some(core.replication.history.names());
+    let (bytes, end, sum) = (0, core.log.end(), crc32c::crc32c(b""));
+    let mut line = Vec::new();
+    BatchLine {
+        bytes,
+        end,
+        sum,
+        names,
+        is_durable_before: true,
+        durable_bytes: None,
+        is_last: false,
+    }
+    .write(&mut line);
+    match set.append_whole(&line).and_then(|()| set.sync()) {
+        Err(error) if !error.is_final() => {
+            // A full disk is no reason not to serve what is on it.
+            tracing::warn!("The replication id is given up: {error}");
+            replication::resume::begin_anew(core);
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+/// The node had data once, and the start has found none. Data that was read and turned out to be
+/// empty is no loss.
+fn is_bereft(core: &Core, found: bool) -> bool {
+    !found && core.is_cluster() && mark_path(&core.config).exists()
+}
+
+fn announce(core: &mut Core, found: bool) {
+    let databases = core.store.config().databases;
+    let keys: u64 = (0..databases).map(|db| core.store.len(db) as u64).sum();
+    let is_bereft = is_bereft(core, found);
+    if core.is_cluster() {
+        let marked = mark_path(&core.config).exists();
+        core.persistence.mark.begin(marked, found);
+        if keys > 0 {
+            data_marker::on_data(core);
+        }
+    }
+    held_output::hold(core);
+    core.to_bus.send(ToBus::Booted { has_data_mark: is_bereft, keys });
+}
+
+pub(super) fn append_info(core: &Core, out: &mut String) {
+    let boot = &core.persistence.boot;
+    let _ = write!(
+        out,
+        "loading:{}\r\nasync_loading:{}\r\nrdb_last_load_keys_expired:{}\r\n\
+         rdb_last_load_keys_loaded:{}\r\n",
+        u8::from(is_loading(core)),
+        u8::from(core.replication.serves_old_copy()),
+        boot.expired,
+        boot.keys,
+    );
+    if boot.is_loading {
+        let (read, total) = boot.progress;
+        let percent = read as f64 * 100.0 / total.max(1) as f64;
+        let _ = write!(
+            out,
+            "loading_start_time:{}\r\nloading_total_bytes:{total}\r\n\
+             loading_loaded_bytes:{read}\r\nloading_loaded_perc:{percent:.2}\r\n",
+            boot.began_ms / 1000,
+        );
+    }
+}

@@ -1,0 +1,242 @@
+//! Output that waits for the disk: replies, pushes, and messages for the cluster bus.
+//!
+//! A push can be made before its write enters the log: a keyspace event, an invalidation, a PUBLISH
+//! ahead of a SET in one script. So output does not name an offset of the log. It names the turn of
+//! the event loop that made it, and a turn is released once the log is safe up to where that turn
+//! ended:
+//!
+//! ```text
+//!   turn       7        8 (reads)   9
+//!   log    ──────120─────120──────────180        safe up to 120: turns 7 and 8 are released
+//! ```
+//!
+//! Safe means written under `appendfsync everysec` and `no`, and synced under `always`. While the
+//! disk refuses writes nothing becomes safe and write commands are refused, so reads do not wait.
+//! Nor do they once a disk has made no progress for seconds; writers and pushes then wait on.
+//! Not known here: sockets, and what the output says.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::mem::take;
+
+use holdfast_cluster::Published;
+
+use super::complete_end;
+use crate::cluster_bus::ToBus;
+use crate::disk::Fsync;
+use crate::engine::clients::{Client, ClientId};
+use crate::engine::core::Core;
+use crate::engine::replication;
+
+/// How long the reply to a write waits for a disk that refuses it, before its connection is closed.
+const REFUSED_MS_MAX: i64 = 3000;
+
+/// A disk that releases nothing for so long is reported, and readers no longer wait for it.
+const STALLED_MS: i64 = 5000;
+
+/// What waits, and for what.
+#[derive(Debug, Default)]
+pub(super) struct Held {
+    /// Turns that have ended. The running one has the next number.
+    ended: u64,
+    released: u64,
+    /// Turns that are not released, each with the offset that it waits for.
+    turns: VecDeque<(u64, u64)>,
+    /// Clients whose next output waits for one of them.
+    clients: BTreeSet<ClientId>,
+    messages: VecDeque<(u64, Vec<Published>)>,
+    refused_since_ms: Option<i64>,
+    /// The first tick that found a turn waiting since the last release.
+    waiting_since_ms: Option<i64>,
+    pub(super) is_stalled: bool,
+    /// A script blocks the turn, and others are answered beside it.
+    is_busy: bool,
+}
+
+impl Core {
+    /// The turn that output made now must wait for; 0 when it need not wait.
+    pub fn reply_after(&self) -> u64 {
+        let held = &self.persistence.held;
+        let waits = self.log.holds_replies() && !held.is_busy && !is_refused(self);
+        if waits { held.ended + 1 } else { 0 }
+    }
+
+    /// The output of turns up to this one may leave.
+    pub fn released_turn(&self) -> u64 {
+        self.persistence.held.released
+    }
+
+    /// The log is safe up to `offset`: output that waited for it may leave.
+    pub fn release_replies(&mut self, offset: u64) {
+        self.log.release(offset);
+        release(self);
+    }
+}
+
+fn is_refused(core: &Core) -> bool {
+    let (aof, mark) = (&core.persistence.aof, &core.persistence.mark);
+    aof.failed.is_none()
+        && (aof.refused.is_some() || (mark.is_pending() && mark.failure().is_some()))
+}
+
+fn is_held(client: &Client, released: u64) -> bool {
+    !client.output.can_write(released) && client.output.can_write(u64::MAX)
+}
+
+/// Decides whether output waits, and releases what is safe.
+pub(super) fn hold(core: &mut Core) {
+    let (aof, mark) = (&core.persistence.aof, &core.persistence.mark);
+    core.log.hold_replies(aof.open || mark.holds_replies() || aof.failed.is_some());
+    if !mark.is_pending() && aof.failed.is_none() {
+        core.release_replies(match aof.policy {
+            _ if !aof.open => core.log.end(),
+            Fsync::Always => aof.synced,
+            Fsync::EverySecond | Fsync::No => aof.written.max(aof.synced),
+        });
+    }
+}
+
+pub(crate) fn on_written(core: &mut Core, offset: u64) {
+    let aof = &mut core.persistence.aof;
+    if aof.begins == 0 {
+        aof.written = aof.written.max(offset);
+    }
+    hold(core);
+}
+
+pub(crate) fn on_synced(core: &mut Core, offset: u64) {
+    let aof = &mut core.persistence.aof;
+    if aof.begins == 0 {
+        aof.synced = aof.synced.max(offset);
+    }
+    hold(core);
+    replication::on_durable(core);
+}
+
+/// The turn has made all its output and has given its effects to the disk thread.
+pub(crate) fn end_turn(core: &mut Core) {
+    let offset = complete_end(core);
+    let held = &mut core.persistence.held;
+    held.ended += 1;
+    match held.turns.back_mut() {
+        Some((turn, last)) if *last == offset => *turn = held.ended,
+        _ => held.turns.push_back((held.ended, offset)),
+    }
+    release(core);
+}
+
+fn release(core: &mut Core) {
+    let (safe, held) = (core.log.released(), &mut core.persistence.held);
+    let before = held.released;
+    while let Some((turn, _)) = held.turns.front().filter(|(_, offset)| *offset <= safe) {
+        held.released = *turn;
+        held.turns.pop_front();
+    }
+    if held.released != before {
+        (held.waiting_since_ms, held.is_stalled) = (None, false);
+        take(&mut held.clients).into_iter().for_each(|id| core.want_flush(id));
+        send_messages(core);
+    }
+}
+
+/// A client was sent what may leave. If more is held, it is flushed again with the next release.
+pub(crate) fn on_flushed(core: &mut Core, id: ClientId) {
+    let (is_replica, held) = (core.replication.is_replica(), &mut core.persistence.held);
+    let Some(client) = core.clients.get_mut(id) else { return };
+    if !is_held(client, held.released) {
+        return;
+    }
+    // Only after a flush does `speaks_of_writes` cover the running turn.
+    let is_reader = is_replica || !client.speaks_of_writes;
+    if held.is_stalled && is_reader && !client.output.has_push_after(held.released) {
+        client.output.wait_at_most(0);
+        core.want_flush(id);
+    } else {
+        held.clients.insert(id);
+    }
+}
+
+/// Published messages go to the other nodes when their turn is released.
+pub(crate) fn publish(core: &mut Core, messages: Vec<Published>) {
+    let turn = core.reply_after();
+    core.persistence.held.messages.push_back((turn, messages));
+    send_messages(core);
+}
+
+fn send_messages(core: &mut Core) {
+    let held = &mut core.persistence.held;
+    while held.messages.front().is_some_and(|(turn, _)| *turn <= held.released) {
+        let Some((_, messages)) = held.messages.pop_front() else { return };
+        core.to_bus.send(ToBus::Published(messages));
+    }
+}
+
+/// Replies beside a blocked script show no data, and must leave before its turn ends.
+pub(crate) fn set_busy(core: &mut Core, is_busy: bool) {
+    core.persistence.held.is_busy = is_busy;
+}
+
+/// A full sync has replaced the log: nothing waits for the old one any more.
+pub(crate) fn on_log_restarted(core: &mut Core) {
+    core.persistence.held.turns.iter_mut().for_each(|(_, offset)| *offset = 0);
+    release(core);
+}
+
+/// The held writes may never reach the file. Their clients learn from a closed connection that the
+/// outcome is unknown.
+pub(super) fn abandon(core: &mut Core) {
+    release_readers(core);
+    let released = core.released_turn();
+    for id in take(&mut core.persistence.held.clients) {
+        if core.clients.get(id).is_some_and(|client| is_held(client, released)) {
+            core.close(id);
+        }
+    }
+    for (turn, messages) in take(&mut core.persistence.held.messages) {
+        if turn <= released {
+            core.to_bus.send(ToBus::Published(messages));
+        } else {
+            core.shared.bus.outgoing.discard(&messages);
+        }
+    }
+}
+
+/// Output of turns that wrote nothing acknowledges nothing, and neither does that of a replica.
+fn release_readers(core: &mut Core) {
+    let is_replica = core.replication.is_replica();
+    for id in core.persistence.held.clients.clone() {
+        let is_reader = |client: &&mut Client| is_replica || !client.speaks_of_writes;
+        if let Some(client) = core.clients.get_mut(id).filter(is_reader) {
+            client.output.wait_at_most(0);
+            core.want_flush(id);
+        }
+    }
+}
+
+fn detect_stall(core: &mut Core) {
+    let is_failing = core.persistence.has_failed() || is_refused(core);
+    let held = &mut core.persistence.held;
+    if is_failing || held.turns.is_empty() || !core.log.holds_replies() {
+        (held.waiting_since_ms, held.is_stalled) = (None, false);
+    } else if core.now_ms - *held.waiting_since_ms.get_or_insert(core.now_ms) >= STALLED_MS
+        && !std::mem::replace(&mut held.is_stalled, true)
+    {
+        tracing::warn!("The disk does not respond. Writes wait for it; reads no longer do.");
+        take(&mut held.clients).into_iter().for_each(|id| core.want_flush(id));
+    }
+}
+
+pub(super) fn cron(core: &mut Core) {
+    detect_stall(core);
+    if !is_refused(core) {
+        core.persistence.held.refused_since_ms = None;
+    } else if core.now_ms - *core.persistence.held.refused_since_ms.get_or_insert(core.now_ms)
+        < REFUSED_MS_MAX
+    {
+        release_readers(core);
+    } else {
+        abandon(core);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,58 @@
+//! DEBUG LOADAOF: the data is replaced by what the append-only file holds.
+//!
+//! Not known here: how files are read.
+
+use std::time::Duration;
+
+use super::{boot, names};
+use crate::commands::{AnswerToken, CommandError};
+use crate::config::Name;
+use crate::disk::{ToDisk, aof_files};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+
+/// DEBUG LOADAOF: the data is replaced by what the file holds, at the end of this turn or of a
+/// running rewrite, when the file has everything that was acknowledged and no command is under
+/// way.
+pub(crate) fn want_reload(core: &mut Core, id: ClientId) -> Result<AnswerToken, CommandError> {
+    // BGREWRITEAOF makes a file although none is kept up to date; it can be loaded as well.
+    let will_be = core.persistence.aof.open || core.persistence.aof.wanted;
+    if !core.config.yes(Name::Appendonly) && !will_be && !aof_files::exists(&names(&core.config)) {
+        return Err(CommandError::new("ERR there is no append only file to load"));
+    }
+    let token = core.new_answer_token(id);
+    core.persistence.aof.reload.push(token);
+    Ok(token)
+}
+
+pub(super) fn reload(core: &mut Core, asked: Vec<AnswerToken>) {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    let (answer, written) = std::sync::mpsc::channel();
+    if core.persistence.aof.open {
+        core.to_disk.send(ToDisk::Write { answer });
+    } else {
+        // Nothing is appended, so nothing is on its way.
+        let _ = answer.send(true);
+    }
+    let result = if !aof_files::exists(&names(&core.config)) {
+        // Somebody has deleted it: nothing must not take the place of the data.
+        Err("there is no append only file to load".to_owned())
+    } else if written.recv_timeout(PATIENCE) == Ok(true) {
+        core.touched_all(None);
+        core.store.flush_all();
+        let libraries = std::mem::take(&mut core.functions);
+        let result = boot::reload_set(core).map_err(|error| error.to_string());
+        if result.is_err() {
+            core.functions = libraries;
+        }
+        result
+    } else {
+        Err("the append only file could not be written".to_owned())
+    };
+    for token in asked {
+        core.answer(token, |reply| match &result {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error(&format!("ERR {error}")),
+        });
+    }
+}

@@ -1,0 +1,222 @@
+//! Rewrites of the append-only file: when one begins, and what its end means.
+//!
+//! A file that is switched on, or whose data a full synchronisation has replaced, begins with a
+//! rewrite. Until that first base is complete a start finds the set from before, or none:
+//!
+//! ```text
+//!   switched on ──> first base ──> whole ──full sync, file deleted──> first base ──> whole
+//!   no promise yet                 promise                            owed
+//! ```
+//!
+//! While a whole file is owed, a primary under `appendfsync always` lets writers wait: what it
+//! acknowledged now would be gone after a crash, however often its increment is synced. To refuse
+//! them would make errors of a moment, since mostly the base is written soon. When it cannot be
+//! written (the disk is full), writes are refused under every policy, and it is tried again, at
+//! first soon. Who switches the file on had no promise before: writes go on as they did, and
+//! INFO's `aof_rewrite_in_progress` and `aof_last_bgrewrite_status` say from when it holds.
+//!
+//! Not known here: how the base is written ([`crate::engine::persistence::snapshot`]), and where
+//! ([`crate::disk::aof_files`]).
+
+use std::path::PathBuf;
+
+use super::snapshot::{self, Parts, Purpose};
+use super::{Aof, close, is_inside_transaction, names};
+use crate::base::durable;
+use crate::config::{Config, Name};
+use crate::disk::encoder::Target;
+use crate::disk::{Fsync, ToDisk};
+use crate::engine::core::Core;
+use crate::engine::replication;
+
+/// A rewrite that failed is tried again after this long.
+const RETRY_REWRITE_MS: i64 = 60_000;
+/// The same for a first base, without which there is no file; twice as long after each failure.
+const RETRY_FIRST_MS: i64 = 1000;
+
+#[derive(Debug)]
+pub(super) struct Rewrite {
+    /// Its number: the disk may still answer to one that was given up.
+    attempt: u64,
+    pub(super) began_ms: i64,
+    /// It writes the first base of a set that does not count before.
+    pub(super) is_first: bool,
+    /// The file is kept up to date, not only made once.
+    pub(super) is_kept: bool,
+}
+
+/// True when there is work for another turn at once. Snapshots need none: the answers of their
+/// encoders and the sockets of slow replicas bring a turn about.
+pub fn wants_turn(core: &Core) -> bool {
+    // Fillers enter the log after the turn's effects were handed over, and replies wait for them.
+    let has_more = core.log.holds_replies() && core.persistence.aof.given != core.log.end();
+    (has_more && !super::boot::is_loading(core))
+        || (may_rewrite(core) && !is_inside_transaction(core) && !core.persistence.is_rewriting())
+}
+
+pub(super) fn outgrown(aof: &Aof, config: &Config) -> bool {
+    let percentage = config.size(Name::AutoAofRewritePercentage) as u64;
+    let grown = aof.bytes.saturating_sub(aof.base_bytes);
+    percentage > 0
+        && aof.bytes >= config.size(Name::AutoAofRewriteMinSize) as u64
+        && grown.saturating_mul(100) / aof.base_bytes.max(1) >= percentage
+}
+
+/// BGREWRITEAOF: begins at the end of this turn, or of the snapshot that is being saved.
+pub fn want_rewrite(core: &mut Core) {
+    core.persistence.aof.wanted = true;
+    core.persistence.aof.retry_at_ms = 0;
+}
+
+/// True when a rewrite that is wanted can begin. One that only makes a file shorter leaves the
+/// disk to a snapshot; one that begins a file does not wait.
+pub(super) fn may_rewrite(core: &Core) -> bool {
+    let aof = &core.persistence.aof;
+    let begins = core.config.yes(Name::Appendonly) && !aof.open;
+    // A node that came back without its data has none to begin a file with: the next start would
+    // take the empty file for all that there ever was.
+    aof.wanted
+        && !core.persistence.mark.is_bereft()
+        && !core.memory.has_discarded
+        && (begins || !core.persistence.save.is_running())
+}
+
+pub(super) fn start_rewrite(core: &mut Core) {
+    if core.persistence.aof.rewrite.is_some() || is_inside_transaction(core) {
+        return;
+    }
+    let names = names(&core.config);
+    let aof = &mut core.persistence.aof;
+    aof.wanted = false;
+    aof.attempts += 1;
+    let form = if names.plain_base { "aof" } else { "rdb" };
+    let name = format!("rewriteaof-{}.{form}", aof.attempts);
+    let temporary = durable::temporary_beside(&names.path(&name));
+    let attempt = aof.attempts;
+    core.persistence.aof.rewrite = Some(Rewrite {
+        attempt,
+        began_ms: core.now_ms,
+        is_first: !aof.open,
+        is_kept: core.config.yes(Name::Appendonly),
+    });
+    if core.persistence.aof.open {
+        core.to_disk.send(ToDisk::NextIncrement { attempt });
+    } else {
+        if let Err(error) = std::fs::create_dir_all(names.path("")) {
+            return end(core, Err(error.to_string()));
+        }
+        core.persistence.aof.begins += 1;
+        core.to_disk.send(ToDisk::Begin { attempt, names, offset: core.log.end() });
+        core.to_disk.send(ToDisk::Fsync(core.persistence.aof.policy));
+        core.persistence.set_open(core.log.end());
+    }
+    core.persistence.aof.scribe.begin(core.log.end());
+    tracing::info!("Background append only file rewriting started");
+    let purpose = Purpose::Rewrite { temporary: temporary.clone() };
+    let aux = vec![("aof-base", "1".to_owned())];
+    if let Err(error) = snapshot::begin(core, purpose, Parts::ALL, Target::File(temporary), aux) {
+        end(core, Err(error));
+    }
+}
+
+/// Gives up the rewrite that runs.
+pub(super) fn give_up(core: &mut Core) {
+    snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
+    let rewrite = core.persistence.aof.rewrite.take();
+    if rewrite.is_some_and(|rewrite| rewrite.is_first) {
+        // Nobody will write the base without which the set means nothing.
+        close(core);
+    }
+}
+
+/// True while the file is wanted and its first base is not whole: an end now would leave no file.
+pub fn lacks_first_base(core: &Core) -> bool {
+    let aof = &core.persistence.aof;
+    let writing = aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_first);
+    let has_data = !core.persistence.mark.is_bereft();
+    core.config.yes(Name::Appendonly) && has_data && (!aof.open || writing)
+}
+
+/// Offset of the effect log up to which a restart from the append-only file would bring back
+/// everything; none without a file, or while its first base is being written.
+pub fn durable_offset(core: &Core) -> Option<u64> {
+    let aof = &core.persistence.aof;
+    (core.config.yes(Name::Appendonly) && !lacks_first_base(core)).then_some(aof.synced)
+}
+
+/// True while no file holds the data, although that was promised.
+pub fn owes_file(core: &Core) -> bool {
+    core.persistence.aof.is_promised && lacks_first_base(core)
+}
+
+/// True while what is written now could not be acknowledged as durable, although that was promised.
+pub fn owes_base(core: &Core) -> bool {
+    core.persistence.aof.policy == Fsync::Always && owes_file(core)
+}
+
+/// True when writers must wait for the first base. On a replica nobody writes but its primary,
+/// which hears how much is durable ([`durable_offset`]).
+pub(super) fn holds_writers(core: &Core) -> bool {
+    owes_base(core) && core.persistence.aof.lost.is_none() && !core.replication.is_replica()
+}
+
+pub(crate) fn on_base(core: &mut Core, temporary: PathBuf, result: Result<u64, String>) {
+    let Some(rewrite) = &core.persistence.aof.rewrite else { return };
+    match result {
+        Ok(_) => core.to_disk.send(ToDisk::AdoptBase { attempt: rewrite.attempt, temporary }),
+        Err(error) => end(core, Err(error)),
+    }
+}
+
+/// The disk thread's answer. One to a rewrite that was given up says nothing of the next: taken
+/// for its end, it would let a set count that has no base.
+pub(crate) fn on_rewrite_ended(core: &mut Core, attempt: u64, result: Result<(), String>) {
+    if core.persistence.aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.attempt == attempt) {
+        end(core, result);
+    }
+}
+
+fn end(core: &mut Core, result: Result<(), String>) {
+    snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
+    let now_ms = core.now_ms;
+    let is_wished = core.config.yes(Name::Appendonly);
+    let aof = &mut core.persistence.aof;
+    let Some(rewrite) = aof.rewrite.take() else { return };
+    aof.last_rewrite_s = (now_ms - rewrite.began_ms) / 1000;
+    aof.rewrite_error = result.clone().err();
+    let is_whole = result.is_ok() || !rewrite.is_first;
+    match result {
+        Ok(()) => {
+            aof.rewrites += 1;
+            aof.failures = 0;
+            aof.lost = None;
+            aof.misses_changes = false;
+            aof.is_promised = is_wished;
+            tracing::info!("Background AOF rewrite finished successfully");
+            replication::on_durable(core);
+        }
+        Err(error) => {
+            tracing::error!("failed to rewrite the append only file: {error}");
+            aof.retry_at_ms = now_ms + rest_ms(rewrite.is_first, aof.failures);
+            aof.failures += u32::from(rewrite.is_first);
+            if !is_whole && aof.is_promised {
+                aof.lost = Some(format!("no append only file holds the data: {error}"));
+            }
+        }
+    }
+    // A set without a base is begun anew. One that was made once, for somebody to take, is
+    // complete: what comes now does not belong to it.
+    if !is_whole || (!rewrite.is_kept && !is_wished) {
+        close(core);
+    }
+}
+
+fn rest_ms(is_first: bool, failures: u32) -> i64 {
+    if !is_first {
+        return RETRY_REWRITE_MS;
+    }
+    RETRY_FIRST_MS.saturating_mul(1 << failures.min(16)).min(RETRY_REWRITE_MS)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,410 @@
+//! The snapshot file: SAVE, BGSAVE and the save points.
+//!
+//! A snapshot is written beside the file under a temporary name, synced, and renamed when it is
+//! whole. SAVE does all of it at once, as its users want; BGSAVE takes a cut and goes on.
+//! Not known here: the format.
+
+use std::fmt::Write;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use holdfast_store::CutFilter;
+
+use super::snapshot::{self, Parts, Purpose};
+use crate::base::durable;
+use crate::config::{Config, Name};
+use crate::disk::encoder::{Pace, Target};
+use crate::disk::{ToDisk, path_in_dir, snapshot_path};
+use crate::engine::core::Core;
+use crate::engine::replication;
+
+/// A save point is not tried again before this long after a failure.
+const RETRY_MS: i64 = 5_000;
+
+/// What the name of an unfinished snapshot ends with, before its number.
+const BACKGROUND: &str = "background-";
+
+/// A snapshot on its way to its file.
+#[derive(Debug)]
+pub struct Save {
+    temporary: PathBuf,
+    path: PathBuf,
+    /// Changes that the snapshot holds.
+    changes: u64,
+    /// It holds all that the append-only file does.
+    outdates_file: bool,
+}
+
+/// A snapshot that waits for its name.
+#[derive(Debug)]
+struct Publishing {
+    run: u64,
+    changes: u64,
+    outdates_file: bool,
+    temporary: PathBuf,
+}
+
+/// What the core knows of the file.
+#[derive(Debug)]
+pub struct SaveState {
+    began_ms: Option<i64>,
+    publishing: Option<Publishing>,
+    last_ms: i64,
+    /// Why the last snapshot failed.
+    error: Option<String>,
+    last_try_ms: i64,
+    last_took_s: i64,
+    saves: u64,
+    /// No snapshot holds this data, however old: one is due at once.
+    is_due: bool,
+}
+
+impl Default for SaveState {
+    fn default() -> Self {
+        SaveState {
+            began_ms: None,
+            publishing: None,
+            last_ms: 0,
+            error: None,
+            last_try_ms: 0,
+            last_took_s: -1,
+            saves: 0,
+            is_due: false,
+        }
+    }
+}
+
+impl SaveState {
+    /// True while BGSAVE runs.
+    pub fn is_running(&self) -> bool {
+        self.began_ms.is_some()
+    }
+
+    /// Unix time of the last success (at first: of the start) in seconds.
+    pub fn last_s(&self) -> i64 {
+        self.last_ms / 1000
+    }
+
+    pub(super) fn error(&self) -> Option<&String> {
+        self.error.as_ref()
+    }
+
+    pub(super) fn begin(&mut self, now_ms: i64) {
+        self.last_ms = now_ms;
+    }
+}
+
+fn plan(core: &mut Core) -> Save {
+    let path = snapshot_path(&core.config);
+    Save {
+        temporary: durable::temporary_beside(&path),
+        path,
+        changes: core.changes_since_save,
+        outdates_file: super::keeps_no_file(core),
+    }
+}
+
+/// Where SAVE writes until it is done.
+fn temporary_of_save(config: &Config) -> PathBuf {
+    path_in_dir(config, &format!("temp-{}.rdb", std::process::id()))
+}
+
+/// Removes what a SAVE has written so far, when the process ends in the middle of it.
+pub fn remove_temporary(config: &Config) {
+    // Mostly there is none.
+    let _ = std::fs::remove_file(temporary_of_save(config));
+}
+
+/// Removes what snapshots have written that a crash cut short.
+pub(super) fn remove_abandoned(config: &Config) {
+    let path = snapshot_path(config);
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    let begin = format!("{stem}.{BACKGROUND}");
+    let directory = path.parent().unwrap_or(Path::new("."));
+    durable::clean(directory, |name| {
+        durable::abandoned(name).is_some_and(|wanted| wanted.starts_with(&begin))
+    });
+}
+
+/// The empty store of a replica that made room for a full sync must not replace its files.
+pub fn check_has_data(core: &Core) -> Result<(), String> {
+    const DISCARDED: &str = "this replica has discarded its data for a full synchronization; \
+                             try again when that has completed";
+    if core.memory.has_discarded { Err(DISCARDED.to_owned()) } else { Ok(()) }
+}
+
+/// Saves, and returns when it is done: SAVE and the last act of a node.
+pub fn save_now(core: &mut Core) -> Result<(), String> {
+    check_has_data(core)?;
+    let save = Save { temporary: temporary_of_save(&core.config), ..plan(core) };
+    let mut written = write_now(core, &save.temporary);
+    if written.is_ok() {
+        give_up(core);
+        written = durable::publish(&save.temporary, &save.path);
+    }
+    if written.is_err() {
+        remove_temporary(&core.config);
+    }
+    let result =
+        written.map_err(|error| format!("failed to write {}: {error}", save.path.display()));
+    match &result {
+        Ok(()) => tracing::info!("DB saved on disk"),
+        Err(error) => tracing::error!("{error}"),
+    }
+    // Writes go on after a SAVE that failed: who ordered it has heard of it.
+    if result.is_ok() {
+        saved(core, save.changes, Ok(()));
+        super::on_saved(core, save.outdates_file);
+    }
+    result
+}
+
+/// Writes a snapshot of this moment, a piece at a time.
+fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    let head = snapshot::head(core, Vec::new());
+    let pace = Pace::new(Arc::clone(&core.shared));
+    let mut writer = head.writer();
+    let usage_of = snapshot::usage_of(core);
+    let cut = core.store.begin_cut(CutFilter::All);
+    let (mut db, mut result) = (None, Ok(()));
+    core.store.scan_cut(cut, usize::MAX, &mut |entry| {
+        if result.is_err() {
+            return;
+        }
+        if db != Some(entry.db) {
+            let (keys, expires) = head.sizes.get(entry.db).copied().unwrap_or_default();
+            writer.select_db(entry.db as u32, keys, expires);
+            db = Some(entry.db);
+        }
+        let expires_at_ms = entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64);
+        writer.used(usage_of(entry.access));
+        let mut rest = writer.begin(entry.key, expires_at_ms, entry.value);
+        while result.is_ok() && writer.go_on(&mut rest) {
+            result = file.write_all(&writer.take());
+        }
+        pace.after_key();
+    });
+    core.store.cancel_cut(cut);
+    result?;
+    writer.finish();
+    file.write_all(&writer.take())?;
+    file.sync_all()
+}
+
+/// Gives up the snapshot that is on its way: an older one must not come last and take the place of
+/// what is newer. The disk thread may be about to give it its name, which needs the file.
+pub(super) fn give_up(core: &mut Core) {
+    snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Save(_)));
+    core.persistence.save.began_ms = None;
+    if let Some(publishing) = core.persistence.save.publishing.take() {
+        // It may have its name already, and loses it to the newer one.
+        let _ = std::fs::remove_file(publishing.temporary);
+    }
+}
+
+/// BGSAVE CANCEL: gives up the snapshot that is on its way, or else those that replicas are
+/// getting; false when there is none. Nothing has failed by it.
+pub fn cancel(core: &mut Core) -> bool {
+    if !core.persistence.save.is_running() {
+        return replication::cancel_snapshots(core);
+    }
+    tracing::info!("Background saving is given up, as a client has asked for");
+    give_up(core);
+    true
+}
+
+/// FLUSHALL: where snapshots are kept, the last one must not bring back what is gone. One that is
+/// being written is given up.
+pub fn forget_all(core: &mut Core) {
+    give_up(core);
+    let is_partial = super::boot::is_loading(core) || core.memory.has_discarded;
+    if core.config.save_points().is_empty() || is_partial {
+        return;
+    }
+    // A failure is in the log and in INFO, and stops writes like that of any other snapshot.
+    if let Err(error) = save_now(core) {
+        core.persistence.save.last_try_ms = core.now_ms;
+        saved(core, 0, Err(error));
+    }
+}
+
+/// BGSAVE.
+pub fn begin(core: &mut Core) -> Result<(), String> {
+    check_has_data(core)?;
+    let mut save = plan(core);
+    // SAVE, as the node's last act, may run beside this one; and the thread of one that was given
+    // up may still write to its file, and delete it, when the next one has begun.
+    let number = core.persistence.snapshots.begun();
+    save.temporary.set_extension(format!("{BACKGROUND}{number}"));
+    let target = Target::File(save.temporary.clone());
+    core.persistence.save.last_try_ms = core.now_ms;
+    snapshot::begin(core, Purpose::Save(save), Parts::ALL, target, Vec::new())?;
+    core.persistence.save.began_ms = Some(core.now_ms);
+    tracing::info!("Background saving started");
+    Ok(())
+}
+
+pub(crate) fn on_encoded(core: &mut Core, run: u64, save: Save, result: Result<u64, String>) {
+    match result {
+        Ok(_) => {
+            let Save { temporary, path, changes, outdates_file } = save;
+            core.persistence.save.publishing =
+                Some(Publishing { run, changes, outdates_file, temporary: temporary.clone() });
+            core.to_disk.send(ToDisk::Publish { run, temporary, path });
+        }
+        Err(error) => ended(core, 0, Err(error)),
+    }
+}
+
+pub(crate) fn on_published(core: &mut Core, run: u64, result: Result<(), String>) {
+    let publishing = &mut core.persistence.save.publishing;
+    let Some(published) = publishing.take_if(|publishing| publishing.run == run) else { return };
+    let is_there = result.is_ok();
+    ended(core, published.changes, result);
+    super::on_saved(core, is_there && published.outdates_file);
+}
+
+fn ended(core: &mut Core, changes: u64, result: Result<(), String>) {
+    match &result {
+        Ok(()) => tracing::info!("Background saving terminated with success"),
+        Err(error) => tracing::error!("Background saving error: {error}"),
+    }
+    if let Some(began_ms) = core.persistence.save.began_ms.take() {
+        core.persistence.save.last_took_s = (core.now_ms - began_ms) / 1000;
+    }
+    saved(core, changes, result);
+}
+
+fn saved(core: &mut Core, changes: u64, result: Result<(), String>) {
+    core.persistence.save.error = result.err();
+    if core.persistence.save.error.is_none() {
+        core.changes_since_save = core.changes_since_save.saturating_sub(changes);
+        core.persistence.save.last_ms = core.now_ms;
+        core.persistence.save.saves += 1;
+    }
+}
+
+/// A start would soon find nothing of the data, and the next save point may be an hour away or,
+/// without writes, never come. Only for nodes that follow their file, as the operator's do; others
+/// save when Redis would.
+pub(super) fn soon(core: &mut Core) {
+    // A start that finds nothing is lame. One that finds an empty snapshot would serve that, and
+    // wipe its replicas of all that has come since: it is written only to replace an older one.
+    let is_worth_it = || !core.store.is_empty() || snapshot_path(&core.config).exists();
+    core.persistence.save.is_due = core.config.yes(Name::FollowConfigFile) && is_worth_it();
+}
+
+/// Begins a snapshot when a save point is reached.
+pub(super) fn cron(core: &mut Core) {
+    let state = &core.persistence.save;
+    let patient = state.error.is_none() || core.now_ms - state.last_try_ms > RETRY_MS;
+    if state.is_running() || !patient || core.memory.has_discarded {
+        return;
+    }
+    let age_s = u64::try_from((core.now_ms - state.last_ms) / 1000).unwrap_or(0);
+    let points = core.config.save_points();
+    let are_all_it_has = !points.is_empty() && !core.config.yes(Name::Appendonly);
+    let is_due = std::mem::take(&mut core.persistence.save.is_due) && are_all_it_has;
+    let changes = core.changes_since_save;
+    let is_reached = |(seconds, least): &&(u64, u64)| age_s >= *seconds && changes >= *least;
+    match points.iter().find(is_reached).filter(|_| changes > 0) {
+        Some((seconds, _)) => tracing::info!("{changes} changes in {seconds} seconds. Saving..."),
+        // Nobody may write, so that no save point would ever be reached.
+        None if refuses_write(core) => tracing::info!("The last snapshot failed. Saving..."),
+        None if is_due => tracing::info!("No snapshot holds this data yet. Saving..."),
+        None => return,
+    }
+    if let Err(error) = begin(core) {
+        ended(core, 0, Err(error));
+    }
+}
+
+/// True when writes are refused because the last snapshot failed.
+pub(super) fn refuses_write(core: &Core) -> bool {
+    core.persistence.save.error.is_some()
+        && core.config.yes(Name::StopWritesOnBgsaveError)
+        && !core.config.save_points().is_empty()
+}
+
+pub(super) fn append_info(core: &Core, out: &mut String) {
+    let state = &core.persistence.save;
+    let _ = write!(
+        out,
+        "rdb_changes_since_last_save:{}\r\nrdb_bgsave_in_progress:{}\r\n\
+         rdb_last_save_time:{}\r\nrdb_last_bgsave_status:{}\r\nrdb_last_bgsave_time_sec:{}\r\n\
+         rdb_current_bgsave_time_sec:{}\r\nrdb_saves:{}\r\n",
+        core.changes_since_save,
+        // As in Redis, a snapshot for replicas counts.
+        u8::from(
+            state.is_running() || core.persistence.snapshots.any(|p| matches!(p, Purpose::Sync))
+        ),
+        state.last_s(),
+        if state.error.is_none() { "ok" } else { "err" },
+        state.last_took_s,
+        state.began_ms.map_or(-1, |began_ms| (core.now_ms - began_ms) / 1000),
+        state.saves,
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::core::tests::{core, set, with_disk};
+    use crate::messages::mailbox;
+
+    /// Each would take the room of another copy of the data.
+    #[test]
+    fn a_start_removes_snapshots_that_were_cut_short_and_nobody_elses_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut core = core();
+        set(&mut core, "dir", dir.path().to_str().unwrap());
+        let own = std::process::id();
+        let other = format!("temp-{own}-letter.txt");
+        for name in [&format!("temp-{own}-dump.background-7"), &other, "dump.rdb"] {
+            std::fs::write(dir.path().join(name), b"x").unwrap();
+        }
+        remove_abandoned(&core.config);
+        let left = std::fs::read_dir(dir.path()).unwrap();
+        let mut left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+        left.sort();
+        assert_eq!(left, ["dump.rdb", other.as_str()]);
+    }
+
+    /// The story: the disk was full, so FLUSHALL left the old snapshot as it was, and nobody heard
+    /// of it: the next start brought all keys back.
+    #[test]
+    fn a_snapshot_that_flushall_cannot_write_is_known_to_have_failed_and_tried_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut core = core();
+        set(&mut core, "dir", dir.path().to_str().unwrap());
+        set(&mut core, "save", "3600 1");
+        // A directory of that name cannot be replaced by a file.
+        std::fs::create_dir(dir.path().join("dump.rdb")).unwrap();
+        forget_all(&mut core);
+        assert!(refuses_write(&core));
+        cron(&mut core);
+        assert!(!core.persistence.save.is_running());
+        core.now_ms += RETRY_MS + 1;
+        cron(&mut core);
+        assert!(core.persistence.save.is_running());
+    }
+
+    /// The node's last act saves; a snapshot from before may still wait for the disk thread.
+    #[test]
+    fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let (to_disk, disk) = mailbox(None);
+        let mut core = with_disk(to_disk);
+        set(&mut core, "dir", dir.path().to_str().unwrap());
+        let older = plan(&mut core);
+        std::fs::write(&older.temporary, b"older").unwrap();
+        on_encoded(&mut core, 1, older, Ok(5));
+        save_now(&mut core).unwrap();
+        let Ok(ToDisk::Publish { temporary, path, .. }) = disk.try_recv() else { panic!() };
+        assert!(durable::publish(&temporary, &path).is_err());
+        assert!(std::fs::read(path).unwrap().starts_with(b"REDIS"));
+    }
+}

@@ -1,0 +1,371 @@
+//! Snapshots on the core's side: a cut, walked in slices, handed to an encoder.
+//!
+//! Snapshots get a share of a busy core's time (`engine/time_budget.rs`) and all of an idle one's,
+//! and only while their encoders have room: an encoder answers each batch, and a stream whose
+//! receivers are slow answers late. The encoder's answer is what wakes the core for the next slice.
+//! Not known here: the format, and what becomes of the bytes.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use holdfast_store::rdb::WriterOptions;
+use holdfast_store::{CutFilter, CutId, CutProgress, Usage};
+
+use super::save::Save;
+use crate::config::Name;
+use crate::disk::encoder::{Encoder, Entry, Head, Pace, Target};
+use crate::disk::snapshot_format::Plain;
+use crate::engine::core::Core;
+use crate::engine::stats::latency::{Event, Stopwatch, thread_time};
+use crate::engine::{persistence, replication, time_budget};
+
+/// Batches of a snapshot between core and encoder.
+const BATCHES_MAX: usize = 8;
+/// Steps of the walk in a batch.
+const STEPS: usize = 512;
+/// Steps between two looks at the size of the batch.
+const STEPS_PER_LOOK: usize = 16;
+/// A batch that has so many bytes gets no more: what is on the way is kept alive by it.
+const BATCH_BYTES: usize = 256 << 10;
+/// Time for all snapshots in a turn in which nobody waits, and when writers would soon have to.
+const IDLE_BUDGET: Duration = Duration::from_micros(200);
+const URGENT_BUDGET: Duration = Duration::from_millis(1);
+/// Old values that writes have put aside; above it, writes to keys that are not saved yet wait
+/// (`engine/dispatch/backpressure.rs`). A single command may go beyond it by what it changes.
+const SIDE_BYTES_MAX: usize = 64 << 20;
+
+/// What a snapshot is for.
+#[derive(Debug)]
+pub enum Purpose {
+    /// A file with a name of its own.
+    Save(Save),
+    /// The base of the append-only file.
+    Rewrite {
+        /// Where it is written.
+        temporary: PathBuf,
+    },
+    /// A full synchronisation.
+    Sync,
+}
+
+/// What a snapshot holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Parts {
+    /// The keys.
+    pub data: bool,
+    /// The libraries of functions.
+    pub functions: bool,
+}
+
+impl Parts {
+    /// All there is.
+    pub const ALL: Parts = Parts { data: true, functions: true };
+}
+
+#[derive(Debug)]
+struct Running {
+    run: u64,
+    /// None when it holds no keys.
+    cut: Option<CutId>,
+    encoder: Encoder,
+    on_the_way: usize,
+    /// The encoder waits with a part of a large value until there is room for more.
+    is_asking: bool,
+    walked: bool,
+    purpose: Purpose,
+    /// Keys that the encoder was given, and how many there were at the cut.
+    keys: (u64, u64),
+}
+
+/// The snapshots that run.
+#[derive(Debug, Default)]
+pub struct Snapshots {
+    running: Vec<Running>,
+    begun: u64,
+    share: time_budget::Pace,
+    /// The last turn had no time for all that could be done.
+    has_more: bool,
+    /// One has had no slice yet.
+    has_new: bool,
+    /// The most that old values have taken since one of them began.
+    side_bytes_peak: usize,
+    /// The same when the last file was complete: the snapshot's, the append-only file's.
+    side_bytes_last: (usize, usize),
+}
+
+impl Snapshots {
+    /// True while a snapshot with such a purpose runs.
+    pub fn any(&self, is: impl Fn(&Purpose) -> bool) -> bool {
+        self.running.iter().any(|running| is(&running.purpose))
+    }
+
+    /// How many have begun since the start.
+    pub fn begun(&self) -> u64 {
+        self.begun
+    }
+
+    fn get_mut(&mut self, run: u64) -> Option<&mut Running> {
+        self.running.iter_mut().find(|running| running.run == run)
+    }
+}
+
+/// What every snapshot of this node begins with.
+pub fn head(core: &Core, aux: Vec<(&'static str, String)>) -> Head {
+    let databases = core.store.config().databases;
+    let sizes = |db| (core.store.len(db) as u64, core.store.expiring(db) as u64);
+    let mut facts = vec![
+        ("redis-ver", crate::REDIS_VERSION.to_owned()),
+        ("redis-bits", "64".to_owned()),
+        ("ctime", (core.now_ms / 1000).to_string()),
+        ("used-mem", core.store.used_bytes().to_string()),
+    ];
+    facts.extend(place_in_log(core));
+    facts.extend(aux);
+    Head {
+        aux: facts,
+        libraries: core.functions.sources(),
+        sizes: (0..databases).map(sizes).collect(),
+        options: writer_options(core),
+        plain: None,
+    }
+}
+
+/// Where the log stands at this moment, for who goes on from the snapshot. In the middle of a
+/// transaction the data is ahead of the log, or behind it.
+fn place_in_log(core: &Core) -> Vec<(&'static str, String)> {
+    if !core.unit.is_empty() || persistence::is_inside_transaction(core) {
+        return Vec::new();
+    }
+    // A chained replica's stream goes on where its primary's stands, without a SELECT of its own.
+    let db = core.clients.get(core.primary_client).map_or(0, |client| client.db);
+    let db = if core.replication.is_replica() { db } else { core.log.selected_db() };
+    vec![
+        ("repl-stream-db", db.to_string()),
+        ("repl-id", core.replication.history.id().to_string()),
+        ("repl-offset", core.log.end().to_string()),
+    ]
+}
+
+/// How this node writes snapshots.
+pub fn writer_options(core: &Core) -> WriterOptions {
+    let databases = core.store.config().databases;
+    WriterOptions {
+        compress: core.config.yes(Name::Rdbcompression),
+        checksum: core.config.yes(Name::Rdbchecksum),
+        timed_fields: (0..databases).any(|db| core.store.with_expiring_fields(db) > 0),
+        ..WriterOptions::with_limits(&core.store.limits())
+    }
+}
+
+/// What a snapshot of this moment tells of a key's use: whoever loads it must not take the keys
+/// that are used most for cold ones.
+pub fn usage_of(core: &Core) -> impl Fn(u32) -> Option<Usage> + use<> {
+    let (tracking, now_ms) = (core.store.tracking(), core.now_ms);
+    let is_wanted = core.memory.goes_by_use();
+    move |word| is_wanted.then(|| tracking.usage(word, now_ms))
+}
+
+/// Begins a snapshot of this moment and gives the number of its run.
+pub fn begin(
+    core: &mut Core,
+    purpose: Purpose,
+    parts: Parts,
+    target: Target,
+    aux: Vec<(&'static str, String)>,
+) -> Result<u64, String> {
+    let snapshots = &mut core.persistence.snapshots;
+    snapshots.begun += 1;
+    let run = snapshots.begun;
+    let mut head = head(core, aux);
+    if matches!(purpose, Purpose::Rewrite { .. }) && !core.config.yes(Name::AofUseRdbPreamble) {
+        let has_times = core.config.yes(Name::AofTimestampEnabled);
+        let time_s = has_times.then_some(core.now_ms / 1000);
+        head.plain = Some(Plain { limits: core.store.limits(), time_s });
+    }
+    if !parts.functions {
+        head.libraries.clear();
+    }
+    let pace = Pace::new(Arc::clone(&core.shared));
+    let processors = match purpose {
+        Purpose::Rewrite { .. } => Name::AofRewriteCpulist,
+        Purpose::Save(_) | Purpose::Sync => Name::BgsaveCpulist,
+    };
+    let keys = if parts.data { head.sizes.iter().map(|(keys, _)| keys).sum() } else { 0 };
+    let encoder = Encoder::start(run, head, target, core.to_core.clone(), pace, processors)
+        .map_err(|error| format!("failed to start a thread: {error}"))?;
+    let cut = parts.data.then(|| core.store.begin_cut(CutFilter::All));
+    if cut.is_none() {
+        encoder.finish();
+    }
+    let snapshots = &mut core.persistence.snapshots;
+    if snapshots.running.is_empty() {
+        snapshots.side_bytes_peak = 0;
+    }
+    (snapshots.has_new, snapshots.has_more) = (true, true);
+    snapshots.running.push(Running {
+        run,
+        cut,
+        encoder,
+        on_the_way: 0,
+        is_asking: false,
+        walked: cut.is_none(),
+        purpose,
+        keys: (0, keys),
+    });
+    Ok(run)
+}
+
+/// Gives a snapshot up.
+pub fn cancel(core: &mut Core, run: u64) {
+    let running = &mut core.persistence.snapshots.running;
+    if let Some(place) = running.iter().position(|running| running.run == run) {
+        let gone = running.swap_remove(place);
+        forget_cut(core, gone.cut);
+    }
+}
+
+fn forget_cut(core: &mut Core, cut: Option<CutId>) {
+    if let Some(cut) = cut {
+        core.store.cancel_cut(cut);
+    }
+}
+
+/// Gives up every snapshot with such a purpose.
+pub fn cancel_where(core: &mut Core, is: impl Fn(&Purpose) -> bool) {
+    let running = &core.persistence.snapshots.running;
+    let runs: Vec<u64> = running.iter().filter(|r| is(&r.purpose)).map(|r| r.run).collect();
+    for run in runs {
+        cancel(core, run);
+    }
+}
+
+/// Gives the snapshots their slices of this turn.
+pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
+    if core.persistence.snapshots.running.is_empty() {
+        return;
+    }
+    let began = Instant::now();
+    let (side_bytes, snapshots) = (core.store.side_buffer_bytes(), &mut core.persistence.snapshots);
+    snapshots.side_bytes_peak = snapshots.side_bytes_peak.max(side_bytes);
+    let mut share = std::mem::take(&mut snapshots.share);
+    let usual = share.slice(core, watch.elapsed(), IDLE_BUDGET);
+    let is_urgent = side_bytes > core.memory.allowance(SIDE_BYTES_MAX) / 2;
+    let rests = share.is_scarce() && !is_urgent;
+    // Little data is done with at once, however busy the core is.
+    let is_new = std::mem::take(&mut core.persistence.snapshots.has_new);
+    let budget = if is_urgent || is_new { URGENT_BUDGET } else { usual };
+    let work_began = (core.latency.counts_turns && !budget.is_zero()).then(thread_time);
+    let (mut moved, mut spent) = (true, Duration::ZERO);
+    while moved && spent < budget {
+        moved = false;
+        for place in 0..core.persistence.snapshots.running.len() {
+            moved |= slice(core, place, rests);
+        }
+        spent = began.elapsed();
+    }
+    let snapshots = &mut core.persistence.snapshots;
+    (snapshots.share, snapshots.has_more) = (share, moved && !rests);
+    core.latency.note(Event::SnapshotSlice, core.now_ms, spent);
+    core.shared.stats.longest_slice_us.max(core.latency.took(work_began, spent).as_micros() as i64);
+}
+
+/// True when there is work for another turn at once.
+pub fn wants_turn(core: &Core) -> bool {
+    core.persistence.snapshots.has_more && !core.persistence.snapshots.running.is_empty()
+}
+
+/// True while so many old values wait that no more may join them.
+pub fn is_crowded(core: &Core) -> bool {
+    core.store.side_buffer_bytes() > core.memory.allowance(SIDE_BYTES_MAX)
+}
+
+/// One slice of one snapshot; false when it must wait.
+fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
+    let Some(running) = core.persistence.snapshots.running.get(place) else { return false };
+    if matches!(running.purpose, Purpose::Sync) && replication::is_congested(core, running.run) {
+        return false;
+    }
+    let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
+    if std::mem::take(&mut running.is_asking) {
+        running.encoder.go_on();
+    }
+    let is_full = running.on_the_way >= BATCHES_MAX;
+    let Some(cut) = running.cut.filter(|_| !running.walked && !is_full) else { return false };
+    let usage_of = usage_of(core);
+    let (mut entries, mut bytes, mut steps) = (Vec::new(), 0, 0);
+    let mut progress = CutProgress::Running;
+    while progress == CutProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
+        progress = core.store.scan_cut(cut, STEPS_PER_LOOK, &mut |entry| {
+            bytes += entry.key.len() + entry.value.heap_bytes();
+            entries.push(Entry {
+                db: entry.db as u32,
+                key: entry.key.to_vec(),
+                value: entry.value.clone(),
+                expires_at_ms: entry.expiry_ms.map(|at_ms| at_ms.max(0) as u64),
+                usage: usage_of(entry.access),
+            });
+        });
+        steps += STEPS_PER_LOOK;
+    }
+    let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
+    if !entries.is_empty() {
+        running.keys.0 += entries.len() as u64;
+        running.encoder.batch(entries, rests);
+        running.on_the_way += 1;
+    }
+    if progress == CutProgress::Done {
+        running.walked = true;
+        running.encoder.finish();
+    }
+    true
+}
+
+/// A batch was encoded, or a part of it.
+pub fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
+    let Some(running) = core.persistence.snapshots.get_mut(run) else { return };
+    running.is_asking = is_part;
+    running.on_the_way = running.on_the_way.saturating_sub(usize::from(!is_part));
+    if matches!(running.purpose, Purpose::Sync) {
+        replication::on_snapshot_piece(core, run, bytes);
+    }
+}
+
+/// The encoder has ended.
+pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Option<PathBuf>) {
+    let running = &mut core.persistence.snapshots.running;
+    let Some(place) = running.iter().position(|running| running.run == run) else {
+        // It was given up when its thread had all that it needed.
+        let _ = file.map(std::fs::remove_file);
+        return;
+    };
+    let ended = running.swap_remove(place);
+    let peak = core.persistence.snapshots.side_bytes_peak;
+    match ended.purpose {
+        Purpose::Save(_) => core.persistence.snapshots.side_bytes_last.0 = peak,
+        Purpose::Rewrite { .. } => core.persistence.snapshots.side_bytes_last.1 = peak,
+        Purpose::Sync => {}
+    }
+    forget_cut(core, ended.cut);
+    crate::disk::dispatch_end(core, run, ended.purpose, result);
+}
+
+/// What INFO tells of them. Redis copies what is written while a child saves; here old values are
+/// put aside, which is the same memory to those who watch it.
+pub fn append_info(core: &Core, out: &mut String) {
+    let snapshots = &core.persistence.snapshots;
+    let side_bytes = core.store.side_buffer_bytes();
+    let oldest = snapshots.running.iter().min_by_key(|running| running.run);
+    let (done, all) = oldest.map_or((0, 0), |running| running.keys);
+    let _ = write!(
+        out,
+        "current_cow_peak:{}\r\ncurrent_cow_size:{side_bytes}\r\ncurrent_cow_size_age:0\r\n\
+         current_fork_perc:{:.2}\r\ncurrent_save_keys_processed:{done}\r\n\
+         current_save_keys_total:{all}\r\nrdb_last_cow_size:{}\r\naof_last_cow_size:{}\r\n",
+        if oldest.is_some() { snapshots.side_bytes_peak.max(side_bytes) } else { 0 },
+        done as f64 * 100.0 / all.max(1) as f64,
+        snapshots.side_bytes_last.0,
+        snapshots.side_bytes_last.1,
+    );
+}

@@ -1,0 +1,446 @@
+//! Who follows whom: this node's replicas, its primary, and the stream between them.
+//!
+//! ```text
+//!   primary's core          link                       this core
+//!   effect log ── stream ──────────> apply ──> own effect log (same bytes, same offsets)
+//!        ^  └── snapshot ──────────> second store, exchanged when complete      │
+//!        └──────── REPLCONF ACK <offset> ──── once a second, on GETACK          v
+//!                                                                     replicas of this node
+//! ```
+//!
+//! [`feed`] serves replicas ([`sync`] from nothing), [`link`] follows a primary, [`receive`] takes
+//! a full sync in, [`unapplied`] what is left of the stream when this node takes over, [`resume`]
+//! finds the way back after a restart, [`field_expiry`] turns replicas away that do not know of
+//! fields that expire, [`history`] knows which streams this node's data is part of, [`wait`] counts
+//! acknowledgements. In a cluster the bus thread gives the role ([`on_role`]); elsewhere REPLICAOF
+//! does, and [`failover`] exchanges primary and replica.
+//! Not known here: elections, and what the commands of the stream do.
+
+pub mod ack;
+mod apply;
+pub mod failover;
+pub mod feed;
+mod field_expiry;
+pub mod from_file;
+mod handshake;
+pub mod history;
+pub mod info;
+pub mod link;
+pub mod local_writes;
+pub(crate) mod members;
+pub mod receive;
+pub mod resume;
+pub mod sync;
+pub mod unapplied;
+pub mod wait;
+
+use holdfast_cluster::{DataCopy, Held, ReplicationFacts, RoleChange};
+use holdfast_wire::slot::Slot;
+use mio::Token;
+
+use crate::base::effect_log::EntryKind;
+use crate::cluster_bus::ToBus;
+use crate::commands::CommandError;
+use crate::config::{Config, Name, TABLE};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::oom_score;
+use crate::engine::persistence::{self, boot};
+use history::{History, StreamId};
+
+pub use info::append_info;
+pub use sync::{cancel_snapshots, is_congested, on_snapshot_ended, on_snapshot_piece};
+pub use wait::{ask_for_acks, has_lagging, log_lagging};
+
+/// The bus hears how replication stands at least this often.
+const REPORT_MS: i64 = 100;
+
+/// Where a primary is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PrimaryAddress {
+    /// A name or an address; empty while the cluster does not know it.
+    pub host: String,
+    /// Its client port.
+    pub port: u16,
+    /// The host name that it announced, with which its certificate is compared; empty for none.
+    pub hostname: String,
+}
+
+/// What the bus hears of at once: whether the link is up, of which reign there is a copy, and how
+/// many replicas are in sync.
+type Fingerprint = (bool, Option<u64>, usize);
+
+/// What the core knows about replication.
+pub struct Replication {
+    pub(crate) history: History,
+    pub(crate) following: Option<link::Following>,
+    pub(crate) feed: feed::Feed,
+    pub(crate) waits: wait::Waits,
+    pub(crate) own_keys: local_writes::OwnKeys,
+    pub(crate) failover: Option<failover::Failover>,
+    /// Offset that the bus waits for.
+    watched_offset: Option<u64>,
+    reported_ms: i64,
+    reported: Fingerprint,
+    pinged_ms: i64,
+    /// What the data is a copy of. It belongs to the data, not to the link by which it came: a
+    /// primary that moves, or is replaced, takes nothing of it away.
+    pub(crate) held: Held,
+    /// The names of the log before this life of the process began one of its own.
+    before_restart: Option<History>,
+    /// Whom this node follows is known, or that it follows nobody.
+    is_role_known: bool,
+    /// When there last was somebody who may come back and ask for a part of the stream.
+    pub(crate) backlog_used_ms: Option<i64>,
+}
+
+impl Replication {
+    /// A full sync comes in, and clients are served from the copy that there was before.
+    pub fn serves_old_copy(&self) -> bool {
+        let receives = |following: &link::Following| following.receiving_bytes().is_some();
+        self.held.copy().is_some() && self.following.as_ref().is_some_and(receives)
+    }
+
+    /// A primary without replicas, at the start of a stream of its own.
+    pub fn new(_config: &Config) -> Self {
+        Replication {
+            history: History::new(fresh_id()),
+            following: None,
+            feed: feed::Feed::default(),
+            waits: wait::Waits::default(),
+            own_keys: local_writes::OwnKeys::default(),
+            failover: None,
+            watched_offset: None,
+            reported_ms: 0,
+            reported: Fingerprint::default(),
+            pinged_ms: 0,
+            held: Held::default(),
+            before_restart: None,
+            is_role_known: false,
+            backlog_used_ms: None,
+        }
+    }
+
+    /// Whether somebody gets the stream, or may come back and ask for what was written meanwhile:
+    /// a replica that was here within the last `repl-backlog-ttl` seconds, or one that followed the
+    /// same primary as this node did.
+    pub(crate) fn keeps_backlog(&self, now_ms: i64, config: &Config) -> bool {
+        let ttl_ms = config.int(Name::ReplBacklogTtl).saturating_mul(1000);
+        let lately = |at_ms: i64| ttl_ms == 0 || now_ms - at_ms <= ttl_ms;
+        self.is_used() || self.backlog_used_ms.is_some_and(lately)
+    }
+
+    fn is_used(&self) -> bool {
+        self.is_replica() || !self.feed.replicas.is_empty()
+    }
+
+    /// True when this node follows another.
+    pub fn is_replica(&self) -> bool {
+        self.following.is_some()
+    }
+
+    /// True on a replica whose link to its primary is not up.
+    pub fn is_stale(&self) -> bool {
+        self.following.as_ref().is_some_and(|following| !following.is_streaming())
+    }
+
+    /// The replication id of this node's stream.
+    pub fn stream_id(&self) -> StreamId {
+        self.history.id()
+    }
+}
+
+fn fresh_id() -> StreamId {
+    let mut bytes = [0; 20];
+    if let Err(error) = getrandom::fill(&mut bytes) {
+        // Without it two streams could be taken for one.
+        tracing::error!("failed to get random bytes: {error}");
+        std::process::abort();
+    }
+    StreamId::from_random(bytes)
+}
+
+/// The cluster gives this node its role.
+pub fn on_role(core: &mut Core, role: RoleChange) {
+    core.replication.is_role_known = true;
+    if core.replication.held.take_role(&role, !core.store.is_empty()) {
+        // What still comes on the link is not the stream of whom it follows now.
+        link::drop_link(core);
+    }
+    match role {
+        RoleChange::Primary { .. } => become_primary(core),
+        RoleChange::ReplicaOf { ip, port, hostname, .. } => {
+            let host = ip.map_or_else(String::new, |ip| ip.to_string());
+            follow(core, PrimaryAddress { host, port, hostname });
+        }
+    }
+}
+
+/// Follows a primary from now on (REPLICAOF, or the cluster's word). Naming the same one again
+/// changes nothing.
+pub fn follow(core: &mut Core, address: PrimaryAddress) {
+    match &mut core.replication.following {
+        Some(following) if following.address == address => return,
+        Some(_) => link::drop_link(core),
+        None => {
+            // What only this node wrote is its own stream's; whether the primary can go on from
+            // there is for the primary to say.
+            core.log.forget_selected_db();
+            resume::take_old_id(core);
+            end_waits_for_keys(core);
+        }
+    }
+    tracing::info!("Connecting to MASTER {}:{}", address.host, address.port);
+    core.replication.following = Some(link::Following::new(address, core.now_ms));
+    note_in_config(core);
+    core.choose_expiry_rule();
+    oom_score::follow_role(core);
+    wait::fail_all(core);
+    report(core);
+}
+
+/// CONFIG, and its REWRITE, know whom this node follows by order: after a restart it does so again.
+/// In a cluster nodes.conf says it.
+fn note_in_config(core: &mut Core) {
+    let address = core.replication.following.as_ref().map(|following| &following.address);
+    let port = address.map(|address| address.port.to_string());
+    let words: Vec<&str> = match (address, &port) {
+        (Some(address), Some(port)) => vec![&address.host, port],
+        _ => Vec::new(),
+    };
+    if core.is_cluster() || core.config.text(Name::Replicaof) == words.join(" ") {
+        return;
+    }
+    let Some(directive) = TABLE.get(Name::Replicaof as usize) else { return };
+    let mut config = Config::clone(&core.config);
+    match config.set(directive, &words) {
+        Ok(()) => core.set_config(config),
+        Err(why) => tracing::warn!("`replicaof` cannot hold {}: {why}", words.join(" ")),
+    }
+}
+
+/// Who waits for keys of a primary would take them from a replica, which then has other data than
+/// its primary. In a cluster these clients are sent to the new owner, when the slots change hands.
+fn end_waits_for_keys(core: &mut Core) {
+    if core.is_cluster() || core.blocked.is_empty() {
+        return;
+    }
+    let blocked: Vec<ClientId> =
+        core.clients.iter().filter(|client| client.blocked.is_some()).map(|c| c.id).collect();
+    for id in blocked {
+        crate::engine::dispatch::unblock(core, id, Some(&wait::ROLE_CHANGED));
+        core.close_after_reply(id);
+    }
+}
+
+/// Follows nobody from now on: what is written from here on is a stream of its own.
+pub fn become_primary(core: &mut Core) {
+    if core.replication.following.is_none() {
+        // It may be about to follow whom its file names.
+        note_in_config(core);
+        return;
+    }
+    link::drop_link(core);
+    core.replication.following = None;
+    note_in_config(core);
+    core.replication.backlog_used_ms = Some(core.now_ms);
+    core.replication.history.fork(fresh_id(), core.log.end());
+    if persistence::is_inside_transaction(core) {
+        // Its EXEC will never come; whoever reads the log must not wait for it.
+        core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$7\r\nDISCARD\r\n");
+    }
+    core.log.forget_selected_db();
+    crate::commands::transaction::discard(core, core.primary_client);
+    // Replicas learn the new id by asking again; they go on from where they are.
+    feed::close_all(core);
+    core.choose_expiry_rule();
+    oom_score::follow_role(core);
+    core.replication.watched_offset = None;
+    tracing::info!("MASTER MODE enabled, replication id {}", core.replication.history.id());
+    report(core);
+}
+
+/// Why a client's write must be refused, if it must.
+pub fn refuse_write(core: &Core) -> Option<CommandError> {
+    if core.replication.is_replica() && core.config.yes(Name::ReplicaReadOnly) {
+        let text = "READONLY You can't write against a read only replica.";
+        return Some(CommandError::new(text));
+    }
+    let wanted = core.config.size(Name::MinReplicasToWrite);
+    let lag_ms_max = core.config.int(Name::MinReplicasMaxLag) * 1000;
+    let too_few = wanted > 0
+        && lag_ms_max > 0
+        && !core.replication.is_replica()
+        && core.replication.feed.count_good(core.now_ms, lag_ms_max) < wanted;
+    too_few.then_some(CommandError::new("NOREPLICAS Not enough good replicas to write."))
+}
+
+/// This node's append-only file is durable up to more than before.
+pub fn on_durable(core: &mut Core) {
+    ack::on_durable(core);
+    wait::on_progress(core);
+}
+
+/// A socket of the link is ready.
+pub fn on_ready(core: &mut Core, token: Token, readable: bool, writable: bool) {
+    link::on_ready(core, token, readable, writable);
+}
+
+/// Reads from the link what one turn may read.
+pub fn read_some(core: &mut Core) {
+    link::read_some(core);
+}
+
+/// True when the link has bytes that one turn did not get to.
+pub fn wants_turn(core: &Core) -> bool {
+    core.replication.following.as_ref().is_some_and(link::Following::wants_turn)
+        && !link::is_held_back(core)
+}
+
+/// The end of a turn: replicas get what the turn wrote.
+pub fn on_turn(core: &mut Core) {
+    ack::on_turn(core);
+    // While this node hands over, its log stands still: its successor was told where it ends.
+    let may_ask = !core.pauses.is_handing_over();
+    if may_ask && core.replication.waits.ask_for_acks() && !core.replication.is_replica() {
+        let bytes = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+        core.log.append_raw(EntryKind::Filler, 0, None, bytes);
+    }
+    feed::on_turn(core);
+    failover::on_turn(core);
+    let offset = core.log.end();
+    if core.replication.watched_offset.is_some_and(|watched| offset >= watched) {
+        core.replication.watched_offset = None;
+        report(core);
+    } else if fingerprint(core) != core.replication.reported {
+        report(core);
+    }
+}
+
+/// The beat of the clock, several times a second.
+pub fn cron(core: &mut Core) {
+    if boot::is_loading(core) {
+        // A link now would mix a primary's data with what is still being read.
+        return;
+    }
+    if core.replication.is_used() {
+        core.replication.backlog_used_ms = Some(core.now_ms);
+    }
+    begin_configured(core);
+    ping(core);
+    link::cron(core);
+    feed::cron(core);
+    wait::cron(core);
+    local_writes::cron(core);
+    if core.now_ms - core.replication.reported_ms >= REPORT_MS {
+        report(core);
+    }
+}
+
+/// `replicaof` of the configuration takes effect once the data is loaded.
+fn begin_configured(core: &mut Core) {
+    if core.replication.is_role_known || core.is_cluster() {
+        return;
+    }
+    let words: Vec<&str> = core.config.text(Name::Replicaof).split_whitespace().collect();
+    if let [host, port] = words[..]
+        && let Ok(port) = port.parse()
+    {
+        let host = host.to_owned();
+        follow(core, PrimaryAddress { host, port, hostname: String::new() });
+    }
+    core.replication.is_role_known = true;
+}
+
+/// True on a node that may have to follow somebody: until that is known it changes nothing by
+/// itself, since its data would no longer be what its primary can go on from.
+pub fn may_have_to_follow(core: &Core) -> bool {
+    let may = core.is_cluster() || !core.config.text(Name::Replicaof).is_empty();
+    may && !core.replication.is_role_known
+}
+
+fn ping(core: &mut Core) {
+    let period_ms = core.config.int(Name::ReplPingReplicaPeriod) * 1000;
+    let due = core.now_ms - core.replication.pinged_ms >= period_ms;
+    let quiet = core.replication.is_replica() || core.pauses.writes_paused(core.now_ms);
+    if core.replication.feed.is_empty() {
+        // The first replica is pinged a period after it has come.
+        core.replication.pinged_ms = core.now_ms;
+    } else if due && !quiet {
+        core.replication.pinged_ms = core.now_ms;
+        let wrote_nothing = core.log.end() == core.turn_began_at;
+        core.log.append_raw(EntryKind::Filler, 0, None, b"*1\r\n$4\r\nPING\r\n");
+        if wrote_nothing {
+            // It is nobody's write: replies of this turn need no leave for it.
+            core.turn_began_at = core.log.end();
+        }
+    }
+}
+
+/// A client is gone.
+pub fn on_client_closed(core: &mut Core, id: ClientId) {
+    feed::on_client_closed(core, id);
+    core.replication.waits.forget(id);
+}
+
+/// The bus wants to hear when the applied offset reaches this.
+pub fn watch_offset(core: &mut Core, offset: u64) {
+    core.replication.watched_offset = Some(offset);
+}
+
+fn fingerprint(core: &Core) -> Fingerprint {
+    let replication = &core.replication;
+    let copy_of = replication.held.copy().filter(|_| !core.shutdown.has_closed()).map(|c| c.reign);
+    (is_in_sync(core), copy_of, replication.feed.count_online())
+}
+
+/// The primary's stream is applied as it comes, and a start would not bring older data back.
+pub(crate) fn is_in_sync(core: &Core) -> bool {
+    let following = core.replication.following.as_ref();
+    following.is_some_and(link::Following::is_streaming) && !persistence::is_condemning(core)
+}
+
+/// The copy that this node has of its shard's data.
+fn copy(core: &Core) -> Option<DataCopy> {
+    // A node that is all but gone must not be elected: its primary's files may hold more.
+    let is_void = persistence::is_condemning(core) || core.shutdown.has_closed();
+    let copy = core.replication.held.copy().filter(|_| !is_void)?;
+    // What was found on the disk may be from another shard: this node had left it, and ended before
+    // anything of its new one was saved.
+    let is_from_here = copy.heard.is_some() || !core.is_cluster() || has_keys_of_primary(core);
+    is_from_here.then_some(copy)
+}
+
+fn has_keys_of_primary(core: &Core) -> bool {
+    let primary = core.routing.my_primary;
+    let is_there = |slot| core.routing.owner(slot).is_some_and(|owner| Some(owner.id) == primary);
+    Slot::all().any(|slot| core.store.slot_len(slot) > 0 && is_there(slot))
+}
+
+/// How replication stands, for the cluster's rules.
+pub fn facts(core: &Core) -> ReplicationFacts {
+    let replication = &core.replication;
+    ReplicationFacts {
+        offset: core.log.end(),
+        link_up: is_in_sync(core),
+        copy: copy(core),
+        synced_replicas: replication.feed.synced(),
+    }
+}
+
+/// Tells the bus thread and everybody who reads the counters.
+fn report(core: &mut Core) {
+    let facts = facts(core);
+    let following = core.replication.following.as_ref();
+    let lag = following.map_or(0, |following| following.lag_bytes());
+    let stats = &core.shared.stats;
+    stats.offset.set(facts.offset as i64);
+    stats.link_up.set(i64::from(facts.link_up));
+    stats.lag_bytes.set(lag as i64);
+    stats.owes_file.set(i64::from(persistence::owes_file(core)));
+    stats.replicas.set(core.replication.feed.len() as i64);
+    stats.synced_replicas.set(facts.synced_replicas.len() as i64);
+    core.replication.reported_ms = core.now_ms;
+    core.replication.reported = fingerprint(core);
+    core.to_bus.send(ToBus::Replication(facts));
+}

@@ -1,0 +1,32 @@
+//! The stream of a primary, request by request.
+//!
+//! Not known here: the link that brings it.
+
+use super::link::READ_BYTES;
+use crate::engine::core::Core;
+use crate::engine::dispatch::Stream;
+
+/// Applies every whole request that has come.
+pub(super) fn apply(core: &mut Core) -> Result<(), String> {
+    let Some(following) = &mut core.replication.following else { return Ok(()) };
+    let input = std::mem::take(&mut following.input);
+    let mut parser = std::mem::take(&mut following.parser);
+    // Taken as well: a request of the stream may ask how much of the input is left.
+    let mut at = std::mem::take(&mut following.at);
+    let client = core.primary_client;
+    let mut stream = Stream { client, input: &input, parser: &mut parser, at: &mut at };
+    let result = stream.run(core, |core, args, raw| {
+        core.apply_replicated(args, raw);
+        Ok(())
+    });
+    let result = result.map_err(|error| error.as_str().trim_start_matches("ERR ").to_owned());
+    let Some(following) = &mut core.replication.following else { return result };
+    following.input = input;
+    following.parser = parser;
+    following.at = at;
+    if following.at > READ_BYTES || following.at == following.input.len() {
+        following.input.drain(..following.at);
+        following.at = 0;
+    }
+    result
+}

@@ -1,0 +1,190 @@
+//! FAILOVER: a primary outside of a cluster gives its place to a replica without losing a write.
+//!
+//! ```text
+//!   FAILOVER ─> writes wait ─> a replica has everything ─> this node follows it: PSYNC FAILOVER
+//!                   │                  ^                        │             │
+//!                   │ time over        │ FORCE            +CONTINUE:     any other answer:
+//!                   └─> called off ────┘ time over        it is the      this node stays what
+//!                                                         primary now    it was, writes go on
+//! ```
+//!
+//! Writes wait all the time, so that at no moment two nodes take them. Not known here: elections,
+//! which a cluster has (CLUSTER FAILOVER); and links, which ask the target in [`super::handshake`].
+
+use super::{PrimaryAddress, become_primary, feed, follow, link, wait};
+use crate::commands::CommandError;
+use crate::engine::core::Core;
+
+/// What FAILOVER asks for.
+#[derive(Debug)]
+pub struct Order {
+    /// The replica that is to take over, by host and port; else the first that has everything.
+    pub target: Option<(String, u16)>,
+    /// How long it may take the replica to get there.
+    pub timeout_ms: Option<i64>,
+    /// Once the time is over the target takes over with what it has.
+    pub force: bool,
+}
+
+/// A failover under way.
+#[derive(Debug)]
+pub struct Failover {
+    order: Order,
+    until_ms: Option<i64>,
+    /// The target is being asked to take over.
+    asks: bool,
+}
+
+/// Begins one, or says why not.
+pub fn begin(core: &mut Core, order: Order) -> Result<(), CommandError> {
+    if core.replication.failover.is_some() {
+        return Err(CommandError::new("ERR FAILOVER already in progress."));
+    }
+    if core.replication.is_replica() {
+        return Err(CommandError::new("ERR FAILOVER is not valid when server is a replica."));
+    }
+    if core.replication.feed.is_empty() {
+        return Err(CommandError::new("ERR FAILOVER requires connected replicas."));
+    }
+    if order.force && (order.timeout_ms.is_none() || order.target.is_none()) {
+        return Err(CommandError::new(
+            "ERR FAILOVER with force option requires both a timeout and target HOST and IP.",
+        ));
+    }
+    if let Some(target) = &order.target {
+        let found = core.replication.feed.asked().find(|replica| is_at(core, replica, target));
+        match found.map(|replica| replica.stage) {
+            Some(feed::Stage::Online) => {}
+            Some(_) => {
+                return Err(CommandError::new("ERR FAILOVER target replica is not online."));
+            }
+            None => {
+                return Err(CommandError::new(
+                    "ERR FAILOVER target HOST and PORT is not a replica.",
+                ));
+            }
+        }
+    }
+    tracing::info!("FAILOVER requested: writes wait until a replica has everything.");
+    let until_ms = order.timeout_ms.map(|timeout_ms| core.now_ms.saturating_add(timeout_ms));
+    core.replication.failover = Some(Failover { order, until_ms, asks: false });
+    core.pauses.set_failover(true);
+    core.choose_expiry_rule();
+    wait::ask_for_acks(core);
+    Ok(())
+}
+
+/// FAILOVER ABORT.
+pub fn abort(core: &mut Core) -> Result<(), CommandError> {
+    if core.replication.failover.is_none() {
+        return Err(CommandError::new("ERR No failover in progress."));
+    }
+    call_off(core, "Failover manually aborted");
+    Ok(())
+}
+
+/// INFO's word for how far it is.
+pub fn state_name(core: &Core) -> &'static str {
+    match &core.replication.failover {
+        None => "no-failover",
+        Some(Failover { asks: false, .. }) => "waiting-for-sync",
+        Some(Failover { asks: true, .. }) => "failover-in-progress",
+    }
+}
+
+/// True when this node asks its new primary to become one.
+pub fn asks(core: &Core) -> bool {
+    core.replication.failover.as_ref().is_some_and(|failover| failover.asks)
+}
+
+fn is_at(core: &Core, replica: &feed::Replica, (host, port): &(String, u16)) -> bool {
+    replica.port == *port && feed::ip(core, replica.client) == *host
+}
+
+/// The end of a turn: has a replica everything, or is the time over?
+pub(super) fn on_turn(core: &mut Core) {
+    let Some(failover) = core.replication.failover.as_ref().filter(|f| !f.asks) else { return };
+    let end = core.log.end();
+    let target = failover.order.target.as_ref();
+    let ready = core.replication.feed.online().find(|replica| {
+        replica.acked >= end && target.is_none_or(|target| is_at(core, replica, target))
+    });
+    if let Some(replica) = ready {
+        let address = (feed::ip(core, replica.client), replica.port);
+        return hand_over(core, address);
+    }
+    if failover.until_ms.is_none_or(|until_ms| core.now_ms < until_ms) {
+        return;
+    }
+    match target.filter(|_| failover.order.force).cloned() {
+        Some(address) => {
+            let (host, port) = &address;
+            tracing::warn!("Failover to {host}:{port} time out exceeded, failing over.");
+            hand_over(core, address);
+        }
+        None => call_off(core, "Replica never caught up before timeout"),
+    }
+}
+
+fn hand_over(core: &mut Core, (host, port): (String, u16)) {
+    tracing::info!("Failover target is {host}:{port}: it is asked to take over.");
+    if let Some(failover) = &mut core.replication.failover {
+        failover.asks = true;
+    }
+    follow(core, PrimaryAddress { host, port, hostname: String::new() });
+    // Clients wait: the link is not left to the next beat of the clock.
+    link::cron(core);
+}
+
+/// The target is the primary now.
+pub(super) fn done(core: &mut Core) {
+    if core.replication.failover.take().is_some() {
+        tracing::info!("Failover is over: this node is a replica.");
+        end_pause(core);
+    }
+}
+
+/// The target does not take over.
+pub(super) fn rejected(core: &mut Core) {
+    if asks(core) {
+        call_off(core, "Failover target rejected psync request");
+    }
+}
+
+fn call_off(core: &mut Core, why: &str) {
+    tracing::warn!("Aborting failover: {why}.");
+    if core.replication.failover.take().is_some_and(|failover| failover.asks) {
+        become_primary(core);
+    }
+    end_pause(core);
+}
+
+fn end_pause(core: &mut Core) {
+    core.pauses.set_failover(false);
+    core.choose_expiry_rule();
+}
+
+/// What a node answers that is asked to take over and is a primary already.
+const IS_PRIMARY: &str = "ERR PSYNC FAILOVER can't be sent to a master.";
+
+/// True when the target has taken over already, and only the answer to that was lost: to stay the
+/// primary because of this answer would make two of them.
+pub(super) fn says_that_it_is_primary(line: &[u8]) -> bool {
+    line.strip_prefix(b"-") == Some(IS_PRIMARY.as_bytes())
+}
+
+/// This node's primary gives its place to this node, naming the stream that both have.
+pub fn take_over(core: &mut Core, id: &[u8]) -> Result<(), CommandError> {
+    if core.is_cluster() {
+        return Err(CommandError::new("ERR PSYNC FAILOVER is not for nodes of a cluster."));
+    }
+    if !core.replication.is_replica() {
+        return Err(CommandError::new(IS_PRIMARY));
+    }
+    if id != core.replication.stream_id().as_bytes() {
+        return Err(CommandError::new("ERR PSYNC FAILOVER replid must match my replid."));
+    }
+    tracing::info!("Failover request received from the primary: this node takes over.");
+    become_primary(core);
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! Replicas that lack more of the log than memory keeps get it from the append-only file.
+//!
+//! ```text
+//!   file    ─ piece ─ piece ─ ... ─ end of the file
+//!                                        └──> memory still has what follows: online
+//!                                        └──> or what is written from now on is gathered,
+//!                                             until the file is read up to there: online
+//! ```
+//!
+//! A piece is asked for when the replica has read the one before: whoever is slow takes no memory.
+//! Only where the file does not go back far enough everything is sent anew. Not known here: files.
+
+use super::feed::{Stage, push};
+use super::resume::stream_end;
+use crate::disk::log_reader::{LogReader, Piece};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::persistence;
+
+/// Bytes that a replica may leave unread before it gets another piece.
+const UNREAD_BYTES_MAX: usize = 1 << 20;
+/// Bytes that are gathered at most.
+const GATHERED_BYTES_MAX: usize = 64 << 20;
+
+/// A replica that is being fed from the file.
+#[derive(Debug)]
+pub(super) struct FromFile {
+    run: u64,
+    client: ClientId,
+    reader: LogReader,
+    /// It has heard that the stream goes on.
+    is_told: bool,
+    /// It waits for a piece to be read by the replica.
+    owes: bool,
+    /// The log from this offset on.
+    gathered: Option<(u64, Vec<u8>)>,
+}
+
+impl FromFile {
+    /// True when it feeds this one.
+    pub fn is_for(&self, client: ClientId) -> bool {
+        self.client == client
+    }
+}
+
+/// Begins to feed a replica from the file behind the offset `from`; false when there is no file.
+pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_told: bool) -> bool {
+    if !core.persistence.keeps_log() {
+        return false;
+    }
+    let names = persistence::names(&core.config);
+    let feed = &mut core.replication.feed;
+    feed.file_runs += 1;
+    let run = feed.file_runs;
+    let reader = match LogReader::start(run, names, from, core.to_core.clone()) {
+        Ok(reader) => reader,
+        Err(error) => {
+            tracing::warn!("failed to start a thread: {error}");
+            return false;
+        }
+    };
+    let Some(replica) = feed.get_mut(client) else { return false };
+    replica.stage = Stage::FromFile;
+    replica.given = from;
+    tracing::info!("A replica gets what it lacks behind offset {from} from the append only file");
+    let (owes, gathered) = (false, None);
+    feed.from_file.push(FromFile { run, client, reader, is_told, owes, gathered });
+    true
+}
+
+/// The reader has read on, or cannot.
+pub fn on_piece(core: &mut Core, run: u64, piece: Result<Piece, String>) {
+    let all = &mut core.replication.feed.from_file;
+    let Some(place) = all.iter().position(|fed| fed.run == run) else { return };
+    let mut fed = all.swap_remove(place);
+    let client = fed.client;
+    let piece = match piece {
+        Ok(piece) => piece,
+        Err(error) => {
+            tracing::info!("The append only file does not go on from there: {error}");
+            if fed.is_told {
+                core.close(client);
+            } else {
+                super::feed::take_anew(core, client);
+            }
+            return;
+        }
+    };
+    // Before something was found, nobody knows whether the file goes back far enough.
+    if !piece.bytes.is_empty() && !std::mem::replace(&mut fed.is_told, true) {
+        let line = super::feed::continues(core, client);
+        push(core, client, line);
+    }
+    let given = match core.replication.feed.get_mut(client) {
+        Some(replica) => {
+            replica.given += piece.bytes.len() as u64;
+            replica.given
+        }
+        None => return,
+    };
+    if !piece.bytes.is_empty() {
+        push(core, client, piece.bytes);
+    }
+    if piece.is_end && join(core, &mut fed, given) {
+        return;
+    }
+    fed.owes = true;
+    core.replication.feed.from_file.push(fed);
+}
+
+/// True when the replica can go on from memory.
+fn join(core: &mut Core, fed: &mut FromFile, given: u64) -> bool {
+    let client = fed.client;
+    let mut online = core.log.start() <= given;
+    if let Some((from, bytes)) = &mut fed.gathered {
+        if let Some(known) = given.checked_sub(*from) {
+            let rest = bytes.split_off((known as usize).min(bytes.len()));
+            if let Some(replica) = core.replication.feed.get_mut(client) {
+                replica.given += rest.len() as u64;
+            }
+            push(core, client, rest);
+            online = true;
+        }
+    } else if !online {
+        fed.gathered = Some((core.log.end(), Vec::new()));
+    }
+    if online && let Some(replica) = core.replication.feed.get_mut(client) {
+        replica.stage = Stage::Online;
+        replica.acked_ms = core.now_ms;
+    }
+    online
+}
+
+/// The end of a turn: gathers what it wrote, and asks for pieces that replicas have room for.
+pub(super) fn on_turn(core: &mut Core) {
+    let end = stream_end(core);
+    let mut overgrown = Vec::new();
+    let gathered_max = 2 * core.memory.allowance(GATHERED_BYTES_MAX / 2);
+    for fed in &mut core.replication.feed.from_file {
+        if let Some((from, bytes)) = &mut fed.gathered {
+            let until = *from + bytes.len() as u64;
+            if !core.log.copy(until..end.max(until), bytes) || bytes.len() > gathered_max {
+                overgrown.push(fed.client);
+            }
+        }
+        let unread = core.clients.get(fed.client).map_or(0, |client| client.output.len());
+        if fed.owes && unread < UNREAD_BYTES_MAX {
+            fed.owes = false;
+            fed.reader.go_on();
+        }
+    }
+    overgrown.into_iter().for_each(|client| core.close(client));
+}

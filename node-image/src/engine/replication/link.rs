@@ -1,0 +1,541 @@
+//! Following a primary: connect, greet, ask, take a full sync in, apply the stream.
+//!
+//! ```text
+//!   Resting ─> Connecting ─> Greeting (PING, AUTH, REPLCONF...) ─> Asking (PSYNC)
+//!      ^                                                     ├─ +CONTINUE ───> Streaming
+//!      │                                                     └─ +FULLRESYNC ─> Receiving ─┘
+//!      └──────────────── any error, silence, the other side closes
+//! ```
+//!
+//! Each attempt asks for the stream behind this node's own offset, so a short break costs only
+//! what was missed. When a link breaks inside a transaction, its first commands stay queued with
+//! the client that stands for the primary: the stream goes on behind them. Not known here: what a
+//! replica of ours is; which primary is right.
+
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::Millis;
+use holdfast_wire::resp::request::Parser;
+use mio::{Interest, Token};
+
+use super::ack::{self, Acks};
+use super::apply::apply;
+use super::handshake::{Greeting, answered, greeted, greetings};
+use super::history::StreamId;
+use super::receive::{Receive, memory_limit};
+use super::{PrimaryAddress, feed};
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::dispatch::backpressure;
+use crate::engine::persistence;
+use crate::messages::shared::Shared;
+use crate::net::tls::server_name;
+use crate::net::transport::{Socket, connect_from, write_some};
+use crate::server::REPLICATION_TOKENS;
+
+/// Rest between two attempts.
+const RETRY_MS: i64 = 1000;
+/// How often the offset is acknowledged.
+const ACK_MS: i64 = 1000;
+/// Time that one turn spends on what has come, so that readers of this replica are served too.
+const TURN_BUDGET: Duration = Duration::from_millis(5);
+pub(super) const READ_BYTES: usize = 16 << 10;
+/// What may come in during a pause before the primary has to keep the rest.
+const PAUSED_BYTES_MAX: usize = 16 << 20;
+/// A longer answer to a greeting is none.
+const LINE_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(super) enum Stage {
+    Resting {
+        until_ms: i64,
+    },
+    Connecting,
+    /// Greetings that are still to be said; the first one has been sent.
+    Greeting {
+        left: VecDeque<Greeting>,
+    },
+    Asking,
+    Receiving {
+        id: StreamId,
+        offset: u64,
+        receive: Box<Receive>,
+    },
+    Streaming,
+}
+
+/// The primary that is followed, and the link to it.
+#[derive(Debug)]
+pub struct Following {
+    /// Where it is.
+    pub address: PrimaryAddress,
+    /// When it was last heard.
+    pub last_contact_ms: Option<i64>,
+    /// Since when the link is down; none while it is up.
+    pub down_since_ms: Option<i64>,
+    pub(super) stage: Stage,
+    pub(super) socket: Option<Socket>,
+    pub(super) input: Vec<u8>,
+    pub(super) at: usize,
+    pub(super) parser: Parser,
+    output: Vec<u8>,
+    pub(super) stage_since_ms: i64,
+    /// The socket may have bytes that nobody has read.
+    pub(super) more: bool,
+    pub(super) acks: Acks,
+    /// CLIENT PAUSE: what has come is not applied.
+    paused: bool,
+    /// This node is about to take the primary's place.
+    pub(super) ends: bool,
+}
+
+impl Following {
+    /// Nothing is connected yet.
+    pub fn new(address: PrimaryAddress, now_ms: i64) -> Self {
+        Following {
+            address,
+            last_contact_ms: None,
+            down_since_ms: Some(now_ms),
+            stage: Stage::Resting { until_ms: 0 },
+            socket: None,
+            input: Vec::new(),
+            at: 0,
+            parser: Parser::new(),
+            output: Vec::new(),
+            stage_since_ms: now_ms,
+            more: false,
+            acks: Acks::default(),
+            paused: false,
+            ends: false,
+        }
+    }
+
+    /// The stream is applied as it comes.
+    pub fn is_streaming(&self) -> bool {
+        matches!(self.stage, Stage::Streaming)
+    }
+
+    /// A full sync is coming in: bytes so far.
+    pub fn receiving_bytes(&self) -> Option<u64> {
+        match &self.stage {
+            Stage::Receiving { receive, .. } => Some(receive.received_bytes()),
+            _ => None,
+        }
+    }
+
+    /// In ROLE's words.
+    pub fn stage_name(&self) -> &'static str {
+        match self.stage {
+            Stage::Resting { .. } => "connect",
+            Stage::Connecting => "connecting",
+            Stage::Greeting { .. } | Stage::Asking => "handshake",
+            Stage::Receiving { .. } => "sync",
+            Stage::Streaming => "connected",
+        }
+    }
+
+    /// Bytes that came and are not applied.
+    pub fn lag_bytes(&self) -> u64 {
+        if self.is_streaming() { (self.input.len() - self.at) as u64 } else { 0 }
+    }
+
+    /// The primary has been reached, and speaks.
+    pub fn is_connected(&self) -> bool {
+        !matches!(self.stage, Stage::Resting { .. } | Stage::Connecting)
+    }
+
+    /// There is more to read or to apply.
+    pub fn wants_turn(&self) -> bool {
+        self.more
+    }
+}
+
+/// The link's place in the poll.
+const TOKEN: Token = Token(REPLICATION_TOKENS.start);
+
+/// The primary has said something. Once its stream comes, the data is as fresh as that; the
+/// cluster's rules count its age by a clock that nobody sets.
+fn heard(core: &mut Core) {
+    let now_ms = core.now_ms;
+    let Some(following) = &mut core.replication.following else { return };
+    following.last_contact_ms = Some(now_ms);
+    if following.is_streaming() {
+        core.replication.held.streamed(Millis(core.shared.clock.now_ms()));
+    }
+}
+
+/// Ends the connection; the next attempt comes by itself.
+pub fn drop_link(core: &mut Core) {
+    let now_ms = core.now_ms;
+    let Some(following) = &mut core.replication.following else { return };
+    if let Some(mut socket) = following.socket.take() {
+        socket.say_goodbye();
+        if let Err(error) = core.registry.deregister(&mut socket) {
+            tracing::debug!("failed to stop watching the primary's socket: {error}");
+        }
+    }
+    if following.is_streaming() {
+        following.down_since_ms = Some(now_ms);
+    }
+    let before =
+        std::mem::replace(&mut following.stage, Stage::Resting { until_ms: now_ms + RETRY_MS });
+    following.stage_since_ms = now_ms;
+    following.input.clear();
+    following.at = 0;
+    following.parser = Parser::new();
+    following.output.clear();
+    following.more = false;
+    if let Stage::Receiving { receive, .. } = before {
+        // What had come of a snapshot may be large: it is freed in slices.
+        core.store.bury(receive.into_data().0);
+    }
+}
+
+pub(super) fn fail(core: &mut Core, why: &str) {
+    tracing::warn!("MASTER <-> REPLICA sync: {why}");
+    if let Some(bytes) = core.replication.following.as_ref().and_then(Following::receiving_bytes) {
+        // It begins as Redis' line does, which alerts and tests look for.
+        tracing::warn!("Internal error in RDB reading at offset {bytes}: the old data stays");
+    }
+    drop_link(core);
+}
+
+/// Connects when it is time, and gives up what is silent.
+pub fn cron(core: &mut Core) {
+    let timeout_ms = core.config.int(Name::ReplTimeout) * 1000;
+    let now_ms = core.now_ms;
+    let Some(following) = &core.replication.following else { return };
+    let heard_ms = following.last_contact_ms.unwrap_or(0).max(following.stage_since_ms);
+    let (acked_ms, silence) = (following.acks.sent_ms, silence(&following.stage));
+    match &following.stage {
+        Stage::Resting { until_ms } if now_ms >= *until_ms => connect(core),
+        Stage::Resting { .. } => {}
+        _ if now_ms - heard_ms > timeout_ms => fail(core, silence),
+        Stage::Streaming if now_ms - acked_ms >= ACK_MS => ack::send_ack(core),
+        // A line feed keeps a primary patient that waits for the snapshot to be loaded.
+        Stage::Receiving { .. } if now_ms - acked_ms >= ACK_MS => {
+            send(core, b"\n".to_vec());
+            if let Some(following) = &mut core.replication.following {
+                following.acks.sent_ms = now_ms;
+            }
+        }
+        _ => {}
+    }
+}
+
+/// What the log says of a primary that says nothing, in the words that operators look for.
+fn silence(stage: &Stage) -> &'static str {
+    match stage {
+        Stage::Receiving { .. } => "Timeout receiving bulk data from MASTER",
+        Stage::Streaming => "MASTER timeout: no data nor PING received",
+        _ => "Timeout connecting to the MASTER",
+    }
+}
+
+fn connect(core: &mut Core) {
+    let Some(following) = &mut core.replication.following else { return };
+    following.stage_since_ms = core.now_ms;
+    following.stage = Stage::Resting { until_ms: core.now_ms + RETRY_MS };
+    let is_in_vain = following.address.host.is_empty() || core.shutdown.has_closed();
+    // A lame primary has lost what this node may still hold.
+    if is_in_vain || core.routing.primary_lame {
+        return;
+    }
+    let Poll::Ready(ip) = core.lookups.poll(&following.address.host, core.now_ms) else {
+        following.stage = Stage::Resting { until_ms: core.now_ms };
+        return;
+    };
+    let socket =
+        ip.map_err(io::Error::other).and_then(|ip| open(&core.shared, &following.address, ip));
+    let mut socket = match socket {
+        Ok(socket) => socket,
+        Err(error) => {
+            let PrimaryAddress { host, port, .. } = &following.address;
+            return tracing::warn!("failed to connect to MASTER {host}:{port}: {error}");
+        }
+    };
+    let interest = Interest::READABLE | Interest::WRITABLE;
+    if let Err(error) = core.registry.register(&mut socket, TOKEN, interest) {
+        return tracing::warn!("failed to watch the primary's socket: {error}");
+    }
+    following.socket = Some(socket);
+    following.stage = Stage::Connecting;
+}
+
+/// A connection on its way, by TLS where replication speaks it.
+fn open(shared: &Shared, address: &PrimaryAddress, ip: IpAddr) -> io::Result<Socket> {
+    let at = SocketAddr::new(ip, address.port);
+    let config = shared.config.load();
+    let source = config.text(Name::BindSourceAddr).parse().ok();
+    let socket = connect_from(at, source)?;
+    if !config.yes(Name::TlsReplication) {
+        return Ok(Socket::Plain(socket));
+    }
+    let contexts = shared.tls.contexts().ok_or(io::ErrorKind::NotConnected)?;
+    // REPLICAOF names a host, a cluster the address and the host name that goes with it.
+    let named = if address.hostname.is_empty() { &address.host } else { &address.hostname };
+    Socket::opened(socket, Arc::clone(&contexts.client), server_name(named, at.ip()))
+}
+
+/// The socket is ready.
+pub fn on_ready(core: &mut Core, token: Token, readable: bool, writable: bool) {
+    let Some(following) = &core.replication.following else { return };
+    if token != TOKEN || following.socket.is_none() {
+        return;
+    }
+    if matches!(following.stage, Stage::Connecting) {
+        return finish_connect(core, writable);
+    }
+    if writable {
+        flush(core);
+    }
+    if readable && let Some(following) = &mut core.replication.following {
+        following.more = true;
+    }
+}
+
+fn finish_connect(core: &mut Core, writable: bool) {
+    let Some(following) = &mut core.replication.following else { return };
+    let Some(socket) = &following.socket else { return };
+    let error = socket.take_error().ok().flatten();
+    if let Some(error) = error {
+        return fail(core, &format!("failed to connect: {error}"));
+    }
+    match socket.peer_addr() {
+        Ok(_) => {}
+        Err(_) if !writable => return,
+        Err(error) => return fail(core, &format!("failed to connect: {error}")),
+    }
+    if let Some(client) = core.clients.get_mut(core.primary_client) {
+        let shown = |address: io::Result<std::net::SocketAddr>| {
+            address.map(|address| address.to_string()).unwrap_or_default()
+        };
+        client.address = shown(socket.peer_addr());
+        client.local_address = shown(socket.local_addr());
+        client.created_ms = core.now_ms;
+    }
+    if let Err(error) = socket.set_nodelay(true) {
+        tracing::debug!("failed to set a socket option: {error}");
+    }
+    following.last_contact_ms = Some(core.now_ms);
+    let greetings = greetings(core);
+    let Some(following) = &mut core.replication.following else { return };
+    let first = greetings.front().map(|greeting| greeting.request.clone());
+    following.stage = Stage::Greeting { left: greetings };
+    following.stage_since_ms = core.now_ms;
+    send(core, first.unwrap_or_default());
+}
+
+pub(super) fn send(core: &mut Core, bytes: Vec<u8>) {
+    if let Some(following) = &mut core.replication.following {
+        following.output.extend_from_slice(&bytes);
+    }
+    flush(core);
+}
+
+fn flush(core: &mut Core) {
+    let Some(following) = &mut core.replication.following else { return };
+    let Some(socket) = &mut following.socket else { return };
+    let Err(error) = write_some(socket, &mut following.output) else { return };
+    if following.is_streaming() {
+        // The primary is gone. What it had sent is read first, and then the end is found.
+        following.output.clear();
+        following.more = true;
+        return;
+    }
+    fail(core, &format!("failed to write: {error}"));
+}
+
+/// The stream rests while this node could not keep what it brings.
+pub fn is_held_back(core: &Core) -> bool {
+    let Some(following) = core.replication.following.as_ref().filter(|f| f.is_streaming()) else {
+        return memory_limit::is_freeing(core);
+    };
+    let paused = core.pauses.is_asked_for(core.now_ms);
+    let is_full = following.input.len() > core.memory.allowance(PAUSED_BYTES_MAX);
+    (paused && is_full) || backpressure::must_stream_wait(core)
+}
+
+/// Reads what has come, and what the last turn left. This has its place among the sockets: what
+/// is applied at the end of a turn would be missed by those who have read the turn's log already.
+pub fn read_some(core: &mut Core) {
+    if is_held_back(core) {
+        // The silence is this node's own.
+        heard(core);
+        return;
+    }
+    if core.replication.following.as_ref().is_some_and(|following| following.more) {
+        read(core, TURN_BUDGET, usize::MAX);
+        core.end_unit();
+    }
+    if !core.pauses.is_asked_for(core.now_ms)
+        && core.replication.following.as_mut().is_some_and(|f| std::mem::take(&mut f.paused))
+    {
+        // What came during a pause; behind it the stream may have ended.
+        match take(core, b"") {
+            Ok(()) => core.replication.following.iter_mut().for_each(|link| link.more = true),
+            Err(why) => fail(core, &why),
+        }
+        core.end_unit();
+    }
+}
+
+/// Reads what there is, as long and as much as it may.
+pub(super) fn read(core: &mut Core, budget: Duration, bytes_max: usize) {
+    let mut scratch = vec![0; READ_BYTES];
+    let (began, mut bytes_read) = (Instant::now(), 0);
+    loop {
+        let Some(following) = &mut core.replication.following else { return };
+        let Some(socket) = &mut following.socket else { return };
+        following.more = began.elapsed() >= budget || bytes_read >= bytes_max;
+        if following.more {
+            return;
+        }
+        match socket.read(&mut scratch) {
+            // What has come waits for the end of a pause, and must not go with the link.
+            Ok(0) if following.paused => return,
+            Ok(0) => return fail(core, "the primary closed the connection"),
+            Ok(count) => {
+                bytes_read += count;
+                heard(core);
+                core.shared.stats.repl_input_bytes.add(count as u64);
+                let bytes = scratch.get(..count).unwrap_or_default();
+                if let Err(why) = take(core, bytes) {
+                    return fail(core, &why);
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(_) if following.paused => return,
+            Err(error) => return fail(core, &format!("failed to read: {error}")),
+        }
+    }
+}
+
+/// Takes bytes of the link, and does what they say.
+pub(super) fn take(core: &mut Core, bytes: &[u8]) -> Result<(), String> {
+    let now_ms = core.now_ms;
+    let Some(following) = &mut core.replication.following else { return Ok(()) };
+    if let Stage::Receiving { receive, .. } = &mut following.stage {
+        return match receive.take(bytes, now_ms)? {
+            None => Ok(()),
+            Some(behind) => {
+                exchange(core);
+                take(core, &behind)
+            }
+        };
+    }
+    following.input.extend_from_slice(bytes);
+    if !following.is_streaming() {
+        return answers(core);
+    }
+    following.paused = !following.ends && core.pauses.is_asked_for(now_ms);
+    if following.paused { Ok(()) } else { apply(core) }
+}
+
+/// Lines that answer greetings and PSYNC.
+fn answers(core: &mut Core) -> Result<(), String> {
+    loop {
+        let Some(following) = &mut core.replication.following else { return Ok(()) };
+        let Some(end) = following.input.iter().position(|byte| *byte == b'\n') else {
+            let hopeless = following.input.len() > LINE_BYTES_MAX;
+            return if hopeless { Err("the primary's answer has no end".into()) } else { Ok(()) };
+        };
+        let line: Vec<u8> = following.input.drain(..=end).collect();
+        let line = line.trim_ascii_end();
+        if line.is_empty() {
+            continue;
+        }
+        match &mut following.stage {
+            Stage::Greeting { .. } => greeted(core, line)?,
+            Stage::Asking => {
+                answered(core, line)?;
+                // What stands behind belongs to the snapshot or to the stream.
+                let Some(following) = &mut core.replication.following else { return Ok(()) };
+                let rest = std::mem::take(&mut following.input);
+                return take(core, &rest);
+            }
+            _ => return Ok(()),
+        }
+    }
+}
+
+pub(super) fn begin_stream(core: &mut Core) {
+    let now_ms = core.now_ms;
+    if let Some(following) = &mut core.replication.following {
+        following.stage = Stage::Streaming;
+        following.stage_since_ms = now_ms;
+        following.down_since_ms = None;
+        following.parser = Parser::new();
+    }
+    heard(core);
+    ack::send_ack(core);
+}
+
+/// The snapshot is complete: it takes the place of the old data.
+fn exchange(core: &mut Core) {
+    let Some(following) = &mut core.replication.following else { return };
+    let stage = std::mem::replace(&mut following.stage, Stage::Streaming);
+    let Stage::Receiving { id, offset, receive } = stage else { return };
+    let (store, functions, db, keys) = receive.into_data();
+    core.end_unit();
+    core.store.adopt(store);
+    core.functions = functions;
+    core.touched_all(None);
+    core.invalidate_all();
+    core.restart_log(offset);
+    core.replication.history.replaced(id);
+    crate::commands::transaction::discard(core, core.primary_client);
+    if let Some(primary) = core.clients.get_mut(core.primary_client) {
+        primary.db = db;
+    }
+    feed::close_all(core);
+    persistence::on_new_data(core);
+    tracing::info!("MASTER <-> REPLICA sync: Finished with success, {keys} keys");
+    begin_stream(core);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::core::tests::{connect, core};
+
+    /// The story: a replica was ahead of a primary that had crashed. Who asked it something just
+    /// before the full sync waited until the primary had written as much again.
+    #[test]
+    fn replies_that_wait_for_the_disk_do_not_wait_for_a_log_that_is_gone() {
+        let mut core = core();
+        let (id, _other) = connect(&mut core);
+        core.log.restart_at(5000);
+        core.log.hold_replies(true);
+        core.log.pass(100);
+        core.push(id, b"+PONG\r\n");
+        crate::engine::persistence::held_output::end_turn(&mut core);
+        crate::engine::persistence::held_output::on_flushed(&mut core, id);
+        core.to_flush.clear();
+        core.clients.get_mut(id).unwrap().flush_queued = false;
+        core.restart_log(4000);
+        let client = core.clients.get(id).unwrap();
+        assert!(client.output.can_write(core.released_turn()) && core.to_flush.contains(&id));
+    }
+
+    /// The story: the time of day was set back by an hour while a replica ran. Its copy seemed an
+    /// hour old to the cluster's rules, and nobody took the place of a dead primary.
+    #[test]
+    fn the_age_of_a_copy_does_not_depend_on_the_time_of_day() {
+        let mut core = core();
+        let address = PrimaryAddress { host: String::new(), port: 0, hostname: String::new() };
+        let mut following = Following::new(address, core.now_ms);
+        following.stage = Stage::Streaming;
+        core.replication.following = Some(following);
+        heard(&mut core);
+        let from = core.replication.held.copy().and_then(|copy| copy.heard).unwrap();
+        let age_ms = Millis(core.shared.clock.now_ms()).since(from);
+        assert!(age_ms < 15_000, "{age_ms} ms");
+    }
+}

@@ -1,0 +1,51 @@
+//! Keys that clients wrote on a replica (`replica-read-only no`).
+//!
+//! A replica leaves it to its primary to say when a key's time is over; of what was written here
+//! the primary knows nothing, and it would stay for ever. Such keys are remembered while they have
+//! an expiry, and go when it is over. Not known here: how they are written.
+
+use std::collections::BTreeSet;
+
+use holdfast_store::store::ExpiryRule;
+
+use crate::engine::core::Core;
+
+/// The keys, by their databases.
+#[derive(Debug, Default)]
+pub struct OwnKeys(BTreeSet<(usize, Vec<u8>)>);
+
+impl OwnKeys {
+    /// How many there are.
+    pub fn count(&self) -> u64 {
+        self.0.len() as u64
+    }
+}
+
+/// A client wrote a key here. Nothing is remembered on a primary.
+pub fn note(core: &mut Core, db: usize, key: &[u8]) {
+    if core.replication.is_replica() {
+        core.replication.own_keys.0.insert((db, key.to_vec()));
+    }
+}
+
+/// Deletes those whose time is over, and forgets those that have no time.
+pub(super) fn cron(core: &mut Core) {
+    if !core.replication.is_replica() {
+        core.replication.own_keys.0.clear();
+        return;
+    }
+    if core.replication.own_keys.0.is_empty() || !core.expires_by_itself {
+        return;
+    }
+    let keys = std::mem::take(&mut core.replication.own_keys.0);
+    core.store.set_expiry_rule(ExpiryRule::Delete);
+    let now_ms = core.now_ms;
+    let left = keys.into_iter().filter(|(db, key)| {
+        // Looking at a key whose time is over deletes it.
+        core.store.expiry_ms(*db, key, now_ms).flatten().is_some()
+    });
+    let left = left.collect();
+    core.choose_expiry_rule();
+    core.replication.own_keys.0 = left;
+    core.end_unit();
+}

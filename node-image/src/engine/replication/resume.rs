@@ -1,0 +1,75 @@
+//! Which stream a node that comes back is part of.
+//!
+//! The files say where the effect log ended whose data they hold. A replica asks its primary to go
+//! on from there. A primary goes on under its id only when its log was closed in an orderly way:
+//! after any other end replicas may have more of the log than the file, and what is written next
+//! stands where they have something else. So it takes a new id, and the old one stays true up to
+//! the recovered offset.
+//!
+//! ```text
+//!   old id   ─────────── recovered ┄┄┄ what a replica may have; it is not continued
+//!   new id                   └──────── ours
+//! ```
+//!
+//! Whether a node follows somebody is known only after its data was read. Until it has written
+//! something of its own, it can still ask under the old id. Not known here: files.
+
+use super::history::History;
+use super::{feed, fresh_id};
+use crate::disk::load::LogEnd;
+use crate::engine::core::Core;
+use crate::engine::persistence;
+
+/// The data was read: the log goes on where the files say that it ended. `stream_db` is the
+/// database that the stream has selected there.
+pub fn resume(core: &mut Core, end: Option<LogEnd>, stream_db: usize) {
+    let history = end.and_then(|end| History::of_names(&end.names));
+    let (Some(end), Some(history)) = (end, history) else {
+        if core.log.end() > 0 {
+            core.log.restart_at(0);
+        }
+        return;
+    };
+    if core.log.end() != end.offset {
+        core.log.restart_at(end.offset);
+    }
+    core.replication.history = history;
+    if let Some(primary) = core.clients.get_mut(core.primary_client) {
+        primary.db = stream_db;
+    }
+    if !core.replication.is_replica() && !end.is_orderly {
+        begin_anew(core);
+    }
+}
+
+/// Nobody knows how much of this log others have: what follows is a stream of its own.
+pub fn begin_anew(core: &mut Core) {
+    let replication = &mut core.replication;
+    replication.before_restart = Some(replication.history);
+    replication.history.fork(fresh_id(), core.log.end());
+}
+
+/// This node is to follow another. When it has written nothing since it came back and told nobody
+/// its new id, its data is still what the old id says, and the other may know that one.
+pub(super) fn take_old_id(core: &mut Core) {
+    let replication = &mut core.replication;
+    let Some(before) = replication.before_restart.take() else { return };
+    let until = replication.history.second().map(|(_, until)| until);
+    if until == Some(core.log.end()) {
+        replication.history = before;
+    }
+}
+
+/// The log has come to its end with the node. Replicas get what is in it, and nothing beyond.
+pub fn close_log(core: &mut Core) {
+    if !core.replication.is_replica() {
+        persistence::close_log(core);
+        core.replication.feed.closed_at = Some(core.log.end());
+    }
+}
+
+/// Offset up to which replicas may have the log.
+pub(super) fn stream_end(core: &Core) -> u64 {
+    let feed: &feed::Feed = &core.replication.feed;
+    feed.closed_at.unwrap_or(core.log.end())
+}

@@ -1,0 +1,101 @@
+//! What a replica has received and not yet applied when it takes its primary's place.
+//!
+//! Clients have heard that it was written, and nobody else may have it. So it is applied first,
+//! whatever held it back: a script, a pause, a slow disk. Not known here: why this node takes over.
+
+use std::time::Duration;
+
+use super::link::{fail, read, take};
+use crate::engine::core::Core;
+
+/// More than a kernel keeps for a socket: a primary that goes on speaking is not waited for.
+const BYTES_MAX: usize = 64 << 20;
+const BUDGET: Duration = Duration::from_secs(1);
+
+/// Applies the stream to its end.
+pub fn take_rest(core: &mut Core) {
+    let Some(following) = &mut core.replication.following else { return };
+    if !following.is_streaming() {
+        return;
+    }
+    following.ends = true;
+    match take(core, b"") {
+        Ok(()) => read(core, BUDGET, BYTES_MAX),
+        Err(why) => fail(core, &why),
+    }
+    core.end_unit();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::{TcpListener, TcpStream};
+
+    use holdfast_cluster::RoleChange;
+    use holdfast_wire::resp::request::encode;
+
+    use super::super::PrimaryAddress;
+    use super::super::ack::send_ack;
+    use super::super::link::{Following, Stage, read_some};
+    use super::*;
+    use crate::cluster_bus::FromBus;
+    use crate::engine::clients::pause::Stops;
+    use crate::engine::cluster::on_message;
+    use crate::engine::core::tests::core;
+    use crate::net::transport::Socket;
+
+    /// A replica whose primary has written a key, and is gone.
+    fn bereaved() -> Core {
+        let mut core = core();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut primary = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (socket, _) = listener.accept().unwrap();
+        primary.write_all(&encode(&["SET", "key", "value"])).unwrap();
+        drop(primary);
+        assert!(socket.peek(&mut [0]).unwrap() > 0);
+        socket.set_nonblocking(true).unwrap();
+        let address = PrimaryAddress { host: String::new(), port: 0, hostname: String::new() };
+        let mut following = Following::new(address, core.now_ms);
+        following.stage = Stage::Streaming;
+        following.socket = Some(Socket::Plain(mio::net::TcpStream::from_std(socket)));
+        following.more = true;
+        core.replication.following = Some(following);
+        core
+    }
+
+    /// The story: a script kept a replica busy while its primary died. By the time it was over the
+    /// replica had been elected, and it threw away what had come meanwhile. The same happened to
+    /// what had come during a pause, and when the replica was the first to speak.
+    #[test]
+    fn what_has_come_of_the_stream_is_applied_before_this_node_takes_over() {
+        type Happens = fn(&mut Core);
+        let cases: [(&str, Happens); 3] = [
+            ("a script", |_| {}),
+            ("a pause", |core| {
+                core.pauses.pause(Stops::All, core.now_ms + 10_000, core.now_ms);
+                read_some(core);
+                assert_eq!(core.store.len(0), 0);
+            }),
+            ("a word to the dead", |core| (0..3).for_each(|_| send_ack(core))),
+        ];
+        for (name, happens) in cases {
+            let mut core = bereaved();
+            happens(&mut core);
+            on_message(&mut core, FromBus::Role(RoleChange::Primary { reign: 1 }));
+            assert!(!core.replication.is_replica());
+            assert_eq!(core.store.len(0), 1, "after {name}");
+        }
+    }
+
+    #[test]
+    fn a_stream_that_ended_during_a_pause_is_found_to_have_ended_afterwards() {
+        let mut core = bereaved();
+        core.pauses.pause(Stops::All, core.now_ms + 10_000, core.now_ms);
+        read_some(&mut core);
+        core.pauses.unpause();
+        read_some(&mut core);
+        assert_eq!(core.store.len(0), 1);
+        read_some(&mut core);
+        assert!(core.replication.is_stale());
+    }
+}

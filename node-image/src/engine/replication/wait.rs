@@ -1,0 +1,222 @@
+//! WAIT and WAITAOF: clients that wait until what they wrote has arrived, or is durable, elsewhere.
+//!
+//! Not known here: the stream; acknowledgements are counted by [`super::feed`].
+
+use holdfast_wire::resp::ReplyBuf;
+
+use super::members;
+use crate::commands::{AnswerToken, CommandError, Outcome};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::write_lease;
+use crate::engine::persistence;
+
+/// What a client waits for.
+#[derive(Debug, Clone, Copy)]
+pub enum Wanted {
+    /// So many replicas have received its writes (WAIT).
+    Received {
+        /// How many.
+        replicas: usize,
+    },
+    /// A replica that belongs to this shard has received them (HOLDFAST WAIT-REPLICA).
+    Member,
+    /// Its writes are in append-only files, and these are synced (WAITAOF).
+    Durable {
+        /// In this node's.
+        local: bool,
+        /// In those of so many replicas.
+        replicas: usize,
+    },
+}
+
+/// How far it has got.
+#[derive(Debug)]
+pub struct Reached {
+    /// Nothing is left to wait for.
+    pub is_enough: bool,
+    replicas: usize,
+    /// Only WAITAOF tells it.
+    local: Option<bool>,
+}
+
+impl Wanted {
+    /// Where what was written up to this offset has arrived.
+    pub fn reached(self, core: &Core, offset: u64) -> Reached {
+        let feed = &core.replication.feed;
+        match self {
+            Wanted::Received { replicas: wanted } => {
+                let replicas = feed.count_acked(offset);
+                Reached { is_enough: replicas >= wanted, replicas, local: None }
+            }
+            Wanted::Member => {
+                let caught_up = feed.online().filter(|replica| replica.acked >= offset);
+                let replicas = caught_up.filter_map(|one| members::node_of(core, one)).count();
+                Reached { is_enough: replicas > 0, replicas, local: None }
+            }
+            Wanted::Durable { local: wanted_here, replicas: wanted } => {
+                let replicas = feed.online().filter(|replica| replica.synced >= offset).count();
+                let here = persistence::durable_offset(core).is_some_and(|synced| synced >= offset);
+                let is_enough = replicas >= wanted && (here || !wanted_here);
+                Reached { is_enough, replicas, local: Some(here) }
+            }
+        }
+    }
+}
+
+impl Reached {
+    /// True when the reply says that the writes are anywhere but in this node's memory.
+    pub fn speaks_of_writes(&self) -> bool {
+        self.replicas > 0 || self.local == Some(true)
+    }
+
+    /// The reply of WAIT or WAITAOF.
+    pub fn write(&self, reply: &mut ReplyBuf) {
+        if let Some(local) = self.local {
+            reply.array(2);
+            reply.integer(i64::from(local));
+        }
+        reply.integer(self.replicas as i64);
+    }
+}
+
+#[derive(Debug)]
+struct Waiting {
+    client: ClientId,
+    token: AnswerToken,
+    offset: u64,
+    wanted: Wanted,
+    deadline_ms: Option<i64>,
+}
+
+/// The clients that wait.
+#[derive(Debug, Default)]
+pub struct Waits {
+    waiting: Vec<Waiting>,
+    ask: bool,
+}
+
+impl Waits {
+    /// Number of clients that wait.
+    pub fn count(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// A client has gone.
+    pub(super) fn forget(&mut self, client: ClientId) {
+        self.waiting.retain(|waiting| waiting.client != client);
+    }
+
+    /// True when a client waits here and no time ends that.
+    pub fn holds_for_ever(&self, client: ClientId) -> bool {
+        let is_endless = |one: &Waiting| one.client == client && one.deadline_ms.is_none();
+        self.waiting.iter().any(is_endless)
+    }
+
+    /// True when a client waits here.
+    pub fn holds(&self, client: ClientId) -> bool {
+        self.waiting.iter().any(|waiting| waiting.client == client)
+    }
+
+    /// True once after somebody began to wait: replicas are asked for their offsets.
+    pub(super) fn ask_for_acks(&mut self) -> bool {
+        std::mem::take(&mut self.ask)
+    }
+}
+
+/// A client waits for everything that is in the log now.
+pub fn begin(
+    core: &mut Core,
+    client: ClientId,
+    wanted: Wanted,
+    deadline_ms: Option<i64>,
+) -> Outcome {
+    let (offset, token) = (core.log.end(), core.new_answer_token(client));
+    let waits = &mut core.replication.waits;
+    waits.ask = true;
+    waits.waiting.push(Waiting { client, token, offset, wanted, deadline_ms });
+    Outcome::Promised(token)
+}
+
+/// Ends a client's waiting: with an error, or as if its time were over. False when it did not wait
+/// here.
+pub fn unblock(core: &mut Core, client: ClientId, error: Option<&CommandError>) -> bool {
+    let waits = &mut core.replication.waits.waiting;
+    let Some(at) = waits.iter().position(|waiting| waiting.client == client) else { return false };
+    let waiting = waits.remove(at);
+    match error {
+        Some(error) => core.answer(waiting.token, |reply| reply.error(error.as_str())),
+        None => tell(core, &waiting, &waiting.wanted.reached(core, waiting.offset)),
+    }
+    true
+}
+
+fn tell(core: &mut Core, waiting: &Waiting, reached: &Reached) {
+    core.answer(waiting.token, |reply| reached.write(reply));
+    if reached.speaks_of_writes() {
+        write_lease::speaks_of_writes(core, waiting.client);
+    }
+}
+
+/// Replicas are asked for their offsets at the end of this turn.
+pub fn ask_for_acks(core: &mut Core) {
+    core.replication.waits.ask = true;
+}
+
+/// True when a replica of this primary has not acknowledged this offset.
+pub fn has_lagging(core: &Core, offset: u64) -> bool {
+    let feed = &core.replication.feed;
+    !core.replication.is_replica() && feed.with_copy().any(|replica| replica.acked < offset)
+}
+
+/// Says at the end which replicas lack something.
+pub fn log_lagging(core: &Core, offset: u64) {
+    let feed = &core.replication.feed;
+    for replica in feed.with_copy().filter(|replica| replica.acked < offset) {
+        let name = super::feed::name(core, replica.client);
+        let behind = offset - replica.acked;
+        let lag_s = (core.now_ms - replica.acked_ms).max(0) / 1000;
+        tracing::warn!(
+            "Lagging replica {name} reported offset {behind} behind master, lag={lag_s}, \
+             state=online."
+        );
+    }
+    let (synced, all) = (feed.count_acked(offset), feed.with_copy().count());
+    tracing::info!("{synced} of {all} replicas are in sync when shutting down.");
+}
+
+/// A replica has acknowledged more, or this node's own file is durable up to more.
+pub(crate) fn on_progress(core: &mut Core) {
+    settle(core, |_| false);
+}
+
+pub(super) fn cron(core: &mut Core) {
+    let now_ms = core.now_ms;
+    settle(core, |waiting| waiting.deadline_ms.is_some_and(|deadline| now_ms >= deadline));
+}
+
+/// What clients hear whose waiting makes no sense any more, since this node follows another.
+pub(super) const ROLE_CHANGED: CommandError = CommandError::new(
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+);
+
+/// This node follows another now: nobody acknowledges to it any more.
+pub(super) fn fail_all(core: &mut Core) {
+    for waiting in std::mem::take(&mut core.replication.waits.waiting) {
+        core.answer(waiting.token, |reply| reply.error(ROLE_CHANGED.as_str()));
+    }
+}
+
+fn settle(core: &mut Core, is_over: impl Fn(&Waiting) -> bool) {
+    if core.replication.waits.waiting.is_empty() {
+        return;
+    }
+    for waiting in std::mem::take(&mut core.replication.waits.waiting) {
+        let reached = waiting.wanted.reached(core, waiting.offset);
+        if reached.is_enough || is_over(&waiting) {
+            tell(core, &waiting, &reached);
+        } else {
+            core.replication.waits.waiting.push(waiting);
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! Scripts: the Lua state, the scripts that are known by their digest, and the one that runs.
+//!
+//!   EVAL body --digest--> cache --function--> session --redis.call--> execute::from_script
+//!        `------------- recent -------------^
+//!
+//! What SCRIPT LOAD brought stays until SCRIPT FLUSH. A body that only EVAL brought is remembered
+//! as long as it is among the [`EVALUATED_MAX`] that were used last: clients that write arguments
+//! into their scripts bring a new one with each request. The compiled functions are kept by Lua
+//! (`lua/runtime.rs`), here is what is known of them.
+//!
+//! A script runs to its end in its client's turn; nothing else of the core runs meanwhile, but for
+//! the look at the other clients once it has taken too long. Its effects are those of its
+//! commands, never the script itself: so replicas and files need not know that there are scripts.
+//! Not known here: sockets.
+
+pub mod functions;
+mod recent;
+pub mod session;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
+
+use crate::commands::CommandError;
+use crate::config::{Config, Name};
+use crate::lua::api::sha1_hex;
+use crate::lua::runtime::Engine;
+use crate::lua::shebang::{self, ScriptFlags};
+use recent::Recent;
+use session::Program;
+
+/// A script that has been compiled.
+pub struct Script {
+    /// Its digest.
+    pub sha: Rc<str>,
+    /// What its first line says of it.
+    pub flags: ScriptFlags,
+    /// Its text.
+    pub text: Box<[u8]>,
+    /// When it was last used.
+    used: Cell<u64>,
+}
+
+/// Scripts that only EVAL brought; the one used longest ago gives way to another.
+const EVALUATED_MAX: usize = 500;
+
+/// What is known of the script that runs.
+#[derive(Debug, Clone)]
+pub struct Running {
+    /// Its digest, or the function's name.
+    pub name: Rc<str>,
+    /// It was called by FCALL.
+    pub is_function: bool,
+    /// The request that called it, once others are told.
+    pub request: Vec<Vec<u8>>,
+    /// When it began.
+    pub began: Instant,
+    /// It has run a command that may write, so it cannot be ended half-way.
+    pub wrote: bool,
+    /// Other clients are told that it has run too long.
+    pub is_busy: bool,
+    /// It is to end.
+    pub is_killed: bool,
+}
+
+impl Running {
+    /// What others are told while it runs.
+    pub fn busy_error(&self) -> CommandError {
+        CommandError::new(if self.is_function {
+            "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN \
+             NOSAVE."
+        } else {
+            "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
+        })
+    }
+}
+
+/// All about scripts that a core remembers.
+#[derive(Default)]
+pub struct Scripts {
+    engine: Option<Rc<Engine>>,
+    cache: BTreeMap<Rc<str>, Rc<Script>>,
+    /// What only EVAL brought.
+    evaluated: Vec<Rc<Script>>,
+    recent: Recent,
+    uses: u64,
+    /// The script that runs.
+    pub running: Option<Running>,
+    /// DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may run what they otherwise may not.
+    pub runs_denied_commands: bool,
+}
+
+impl Scripts {
+    /// The Lua state for EVAL, made when it is first needed.
+    fn engine(&mut self, config: &Config) -> Result<Rc<Engine>, CommandError> {
+        if let Some(engine) = &self.engine {
+            return Ok(Rc::clone(engine));
+        }
+        let engine = Rc::new(new_engine(config, false)?);
+        self.engine = Some(Rc::clone(&engine));
+        Ok(engine)
+    }
+
+    /// True when a script of that digest is known; it may be in any case.
+    pub fn knows(&self, sha: &[u8]) -> bool {
+        std::str::from_utf8(sha)
+            .is_ok_and(|sha| self.cache.contains_key(&*sha.to_ascii_lowercase()))
+    }
+
+    fn known(&self, sha: &[u8]) -> Option<&Rc<Script>> {
+        let sha = std::str::from_utf8(sha).ok()?.to_ascii_lowercase();
+        self.cache.get(&*sha)
+    }
+
+    /// What the script of that digest says of itself.
+    pub fn flags(&self, sha: &[u8]) -> Option<ScriptFlags> {
+        self.known(sha).map(|script| script.flags)
+    }
+
+    /// The text of the script of that digest.
+    pub fn text(&self, sha: &[u8]) -> Option<&[u8]> {
+        self.known(sha).map(|script| &*script.text)
+    }
+
+    /// The script of that digest, in any case, to be run.
+    pub fn find(&mut self, sha: &[u8]) -> Result<Option<Rc<Program>>, CommandError> {
+        self.uses += 1;
+        if let Some(program) = self.recent.of_digest(sha, self.uses) {
+            return Ok(Some(program));
+        }
+        let script = self.known(sha).cloned();
+        script.map(|script| self.ready(&script)).transpose()
+    }
+
+    /// The script of that body, to be run; compiled unless it is known already.
+    pub fn evaluate(&mut self, config: &Config, body: &[u8]) -> Result<Rc<Program>, CommandError> {
+        self.uses += 1;
+        if let Some(program) = self.recent.of_body(body, self.uses) {
+            return Ok(program);
+        }
+        let sha = sha1_hex(body);
+        let program = match self.find(sha.as_bytes())? {
+            Some(program) => program,
+            None => {
+                let script = self.compile(config, sha, body)?;
+                self.evaluated.push(Rc::clone(&script));
+                self.make_room()?;
+                self.ready(&script)?
+            }
+        };
+        self.recent.keep_body(&program, body);
+        Ok(program)
+    }
+
+    /// Keeps a script until all are forgotten; compiled unless it is known already. Gives its
+    /// digest.
+    pub fn load(&mut self, config: &Config, body: &[u8]) -> Result<Rc<str>, CommandError> {
+        let sha = sha1_hex(body);
+        if let Some(script) = self.cache.get(&*sha) {
+            self.evaluated.retain(|evaluated| !Rc::ptr_eq(evaluated, script));
+            return Ok(Rc::clone(&script.sha));
+        }
+        Ok(Rc::clone(&self.compile(config, sha, body)?.sha))
+    }
+
+    /// A known script, ready to be called.
+    fn ready(&mut self, script: &Rc<Script>) -> Result<Rc<Program>, CommandError> {
+        let failed = |text: &dyn std::fmt::Display| {
+            CommandError::text(format!("ERR failed to find the script: {text}"))
+        };
+        let engine = Rc::clone(self.engine.as_ref().ok_or_else(|| failed(&"Lua is gone"))?);
+        let function = engine.kept(&script.sha).map_err(|error| failed(&error))?;
+        let (name, flags) = (Rc::clone(&script.sha), script.flags);
+        let program = Rc::new(Program { engine, function, name, flags, is_function: false });
+        script.used.set(self.uses);
+        self.recent.keep(Rc::clone(script), Rc::clone(&program));
+        Ok(program)
+    }
+
+    /// Forgets those that EVAL brought and nobody used for the longest time, if there are too many.
+    fn make_room(&mut self) -> Result<(), CommandError> {
+        while self.evaluated.len() > EVALUATED_MAX {
+            let all = self.evaluated.iter().enumerate();
+            let Some((oldest, _)) = all.min_by_key(|(_, script)| script.used.get()) else { break };
+            let oldest = self.evaluated.swap_remove(oldest);
+            self.cache.remove(&oldest.sha);
+            if let Some(engine) = &self.engine {
+                engine
+                    .forget(&oldest.sha)
+                    .map_err(|error| CommandError::text(format!("ERR {error}")))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compile(
+        &mut self,
+        config: &Config,
+        sha: String,
+        body: &[u8],
+    ) -> Result<Rc<Script>, CommandError> {
+        let head = shebang::of_script(body)?;
+        let engine = self.engine(config)?;
+        engine.keep(&sha, body.get(head.skip..).unwrap_or_default()).map_err(|text| {
+            CommandError::text(format!("ERR Error compiling script (new function): {text}"))
+        })?;
+        let (sha, used) = (Rc::from(sha), Cell::new(self.uses));
+        let script = Rc::new(Script { sha, flags: head.flags, text: body.into(), used });
+        self.cache.insert(Rc::clone(&script.sha), Rc::clone(&script));
+        Ok(script)
+    }
+
+    /// Forgets all scripts and everything that they left in Lua.
+    pub fn flush(&mut self) {
+        self.cache.clear();
+        self.evaluated.clear();
+        self.recent = Recent::default();
+        self.engine = None;
+    }
+
+    /// Number of known scripts.
+    pub fn len(&self) -> usize {
+        self.cache.len()
+    }
+
+    /// True when no script is known.
+    pub fn is_empty(&self) -> bool {
+        self.cache.is_empty()
+    }
+
+    /// Bytes of known scripts.
+    pub fn cached_bytes(&self) -> usize {
+        self.cache.values().map(|script| script.text.len() + 2 * script.sha.len() + 64).sum()
+    }
+
+    /// Bytes that Lua holds.
+    pub fn lua_bytes(&self) -> usize {
+        self.engine.as_ref().map_or(0, |engine| engine.used_bytes())
+    }
+
+    /// Lets Lua free what no script holds any more.
+    pub fn collect_garbage(&self) {
+        if let Some(engine) = &self.engine
+            && let Err(error) = engine.lua().gc_collect()
+        {
+            tracing::warn!("failed to collect what scripts have left: {error}");
+        }
+    }
+
+    /// What clients are told while a script has taken too long.
+    pub fn busy_error(&self) -> Option<CommandError> {
+        self.running.as_ref().filter(|running| running.is_busy).map(Running::busy_error)
+    }
+
+    /// Tells the running script or function to end; one that has written goes on.
+    pub fn kill(&mut self, function: bool) -> Result<(), CommandError> {
+        let Some(running) = &mut self.running else {
+            return Err(CommandError::new("NOTBUSY No scripts in execution right now."));
+        };
+        if running.wrote {
+            return Err(CommandError::new(
+                "UNKILLABLE Sorry the script already executed write commands against the dataset. \
+                 You can either wait the script termination or kill the server in a hard way using \
+                 the SHUTDOWN NOSAVE command.",
+            ));
+        }
+        if running.is_function != function {
+            return Err(running.busy_error());
+        }
+        running.is_killed = true;
+        Ok(())
+    }
+
+    /// The running script has run a command that may write.
+    pub fn note_write(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.wrote = true;
+        }
+    }
+}
+
+/// A Lua state for scripts, or for functions.
+pub(crate) fn new_engine(config: &Config, functions: bool) -> Result<Engine, CommandError> {
+    let mut seed = [0; 4];
+    let failed = |error: String| CommandError::text(format!("ERR failed to start Lua: {error}"));
+    getrandom::fill(&mut seed).map_err(|error| failed(error.to_string()))?;
+    let deprecated = config.yes(Name::LuaEnableDeprecatedApi);
+    Engine::new(u32::from_le_bytes(seed), deprecated, functions)
+        .map_err(|error| failed(error.to_string()))
+}

@@ -1,0 +1,315 @@
+//! Libraries of functions: what FUNCTION LOAD brought, by name, and which function is whose.
+//!
+//! ```text
+//!   source --first line--> name     --Lua--> functions     --all fits--> kept
+//! ```
+//!
+//! Libraries are data like keys: their sources stand in snapshots and in the effect log, their
+//! code is made anew from the source wherever it is read. They live in a Lua state of their own, so
+//! that SCRIPT FLUSH leaves them alone.
+//!
+//! **All or nothing.** New libraries are run first, beside those that are there, and take their
+//! place only when every one of them has come to functions whose names are free. Whatever fails
+//! leaves everything as it was.
+//! Not known here: commands, files, and what a running function may do.
+
+pub(crate) mod header;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::commands::{CommandError, Origin};
+use crate::config::Config;
+use crate::engine::scripting;
+use crate::lua::registration::Registered;
+use crate::lua::runtime::Engine;
+use crate::lua::shebang::ScriptFlags;
+
+/// What became of the names of libraries that are there already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Existing {
+    /// They all go first.
+    Flush,
+    /// They stay, and their names are taken.
+    Keep,
+    /// They give way to libraries of the same name.
+    Replace,
+}
+
+/// A library.
+pub struct Library {
+    /// Its source; shared with the snapshots that are being written.
+    pub source: Arc<[u8]>,
+    /// Its functions, by name.
+    pub functions: BTreeMap<String, Function>,
+}
+
+/// A function of a library.
+pub struct Function {
+    /// What is said about it.
+    pub description: Option<Vec<u8>>,
+    /// What it says of itself.
+    pub flags: ScriptFlags,
+    /// Under which name the Lua state keeps its code.
+    pub kept: String,
+}
+
+/// A function that is to be called.
+pub struct Found {
+    /// Its name as it was registered.
+    pub name: String,
+    /// Its flags.
+    pub flags: ScriptFlags,
+    /// The state that it lives in.
+    pub engine: Rc<Engine>,
+    /// Its code.
+    pub code: mlua::Function,
+}
+
+/// All libraries.
+#[derive(Default)]
+pub struct Functions {
+    engine: Option<Rc<Engine>>,
+    libraries: BTreeMap<String, Library>,
+    /// Library and exact name of each function, by its name in lower case: it is called in any.
+    names: BTreeMap<String, (String, String)>,
+}
+
+/// How long a library may take to register its functions.
+const LOAD_TIME: Duration = Duration::from_millis(500);
+
+/// How long all libraries of a payload may take; and how long one may that a primary or a file
+/// brings: it has passed once already, on a machine that may have been faster.
+const RESTORE_TIME: Duration = Duration::from_secs(10);
+
+impl Functions {
+    /// The libraries of a primary's snapshot, by themselves.
+    pub fn received(config: &Config, sources: &[Vec<u8>]) -> Result<Self, String> {
+        let mut functions = Functions::default();
+        functions.put(config, sources, Existing::Keep, Origin::Primary).map_err(|error| {
+            format!("a library of the primary cannot be loaded: {}", error.as_str())
+        })?;
+        Ok(functions)
+    }
+
+    /// The libraries by name.
+    pub fn libraries(&self) -> &BTreeMap<String, Library> {
+        &self.libraries
+    }
+
+    /// The sources, for a snapshot of this moment.
+    pub fn sources(&self) -> Vec<Arc<[u8]>> {
+        self.libraries.values().map(|library| Arc::clone(&library.source)).collect()
+    }
+
+    /// Number of functions.
+    pub fn len(&self) -> usize {
+        self.libraries.values().map(|library| library.functions.len()).sum()
+    }
+
+    /// True when there is no library, and so no function.
+    pub fn is_empty(&self) -> bool {
+        self.libraries.is_empty()
+    }
+
+    /// Bytes that Lua holds.
+    pub fn lua_bytes(&self) -> usize {
+        self.engine.as_ref().map_or(0, |engine| engine.used_bytes())
+    }
+
+    /// Bytes of sources, names and descriptions.
+    pub fn cached_bytes(&self) -> usize {
+        let of_function = |(name, function): (&String, &Function)| {
+            2 * name.len() + function.description.as_ref().map_or(0, Vec::len) + 128
+        };
+        let of_library = |(name, library): (&String, &Library)| {
+            let functions: usize = library.functions.iter().map(of_function).sum();
+            name.len() + library.source.len() + functions + 128
+        };
+        self.libraries.iter().map(of_library).sum()
+    }
+
+    /// Lets Lua free what no library holds any more.
+    pub fn collect_garbage(&self) {
+        if let Some(engine) = &self.engine
+            && let Err(error) = engine.lua().gc_collect()
+        {
+            tracing::warn!("failed to collect what libraries have left: {error}");
+        }
+    }
+
+    fn named(&self, name: &[u8]) -> Option<(&String, &Function)> {
+        let lower = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
+        let (library, name) = self.names.get(&lower)?;
+        Some((name, self.libraries.get(library)?.functions.get(name)?))
+    }
+
+    /// What the function of that name says of itself.
+    pub fn flags(&self, name: &[u8]) -> Option<ScriptFlags> {
+        self.named(name).map(|(_, function)| function.flags)
+    }
+
+    /// The function of that name, in any case, to be called.
+    pub fn find(&self, name: &[u8]) -> Result<Option<Found>, CommandError> {
+        let (Some((name, function)), Some(engine)) = (self.named(name), &self.engine) else {
+            return Ok(None);
+        };
+        let code = engine.kept(&function.kept).map_err(|error| {
+            CommandError::text(format!("ERR failed to find the function: {error}"))
+        })?;
+        let engine = Rc::clone(engine);
+        Ok(Some(Found { name: name.clone(), flags: function.flags, engine, code }))
+    }
+
+    /// Loads one library and gives its name.
+    pub fn load(
+        &mut self,
+        config: &Config,
+        source: &[u8],
+        replace: bool,
+        origin: Origin,
+    ) -> Result<String, CommandError> {
+        let name = header::of_library(source)?.name;
+        if !replace && self.libraries.contains_key(&name) {
+            return Err(CommandError::text(format!("ERR Library '{name}' already exists")));
+        }
+        self.put(config, &[source], Existing::Replace, origin)?;
+        Ok(name)
+    }
+
+    /// Loads all of some libraries, or none.
+    pub fn put<S: AsRef<[u8]>>(
+        &mut self,
+        config: &Config,
+        sources: &[S],
+        existing: Existing,
+        origin: Origin,
+    ) -> Result<(), CommandError> {
+        if existing == Existing::Flush {
+            let mut fresh = Functions::default();
+            fresh.put(config, sources, Existing::Keep, origin)?;
+            *self = fresh;
+            return Ok(());
+        }
+        if sources.is_empty() {
+            return Ok(());
+        }
+        let engine = self.engine(config)?;
+        let mut new = BTreeMap::new();
+        let result = run_all(&engine, sources, origin, &mut new)
+            .and_then(|()| self.check(&new, existing == Existing::Replace));
+        if let Err(error) = result {
+            forget(&engine, new.values())?;
+            return Err(error);
+        }
+        // First all that are replaced: a function may move from one library to another.
+        let gone: Vec<Library> = new.keys().filter_map(|name| self.remove(name)).collect();
+        for (name, library) in new {
+            for function in library.functions.keys() {
+                self.names.insert(function.to_ascii_lowercase(), (name.clone(), function.clone()));
+            }
+            self.libraries.insert(name, library);
+        }
+        forget(&engine, gone.iter())
+    }
+
+    /// Removes a library; false when there is none of that name.
+    pub fn delete(&mut self, name: &str) -> Result<bool, CommandError> {
+        let Some(library) = self.remove(name) else { return Ok(false) };
+        if let Some(engine) = &self.engine {
+            forget(engine, std::iter::once(&library))?;
+        }
+        Ok(true)
+    }
+
+    fn engine(&mut self, config: &Config) -> Result<Rc<Engine>, CommandError> {
+        if let Some(engine) = &self.engine {
+            return Ok(Rc::clone(engine));
+        }
+        let engine = Rc::new(scripting::new_engine(config, true)?);
+        self.engine = Some(Rc::clone(&engine));
+        Ok(engine)
+    }
+
+    /// Whether new libraries fit in beside those that would stay.
+    fn check(&self, new: &BTreeMap<String, Library>, replace: bool) -> Result<(), CommandError> {
+        let taken = |name: &String| self.libraries.contains_key(name);
+        if let (false, Some(name)) = (replace, new.keys().find(|name| taken(name))) {
+            return Err(CommandError::text(format!("ERR Library {name} already exists")));
+        }
+        let mut owners: BTreeMap<String, &String> = BTreeMap::new();
+        for (library, Library { functions, .. }) in new {
+            for name in functions.keys() {
+                let lower = name.to_ascii_lowercase();
+                let stays = self.names.get(&lower).is_some_and(|(of, _)| !new.contains_key(of));
+                if stays || owners.insert(lower, library).is_some_and(|of| of != library) {
+                    let text = format!("ERR Function {name} already exists");
+                    return Err(CommandError::text(text));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Library> {
+        let library = self.libraries.remove(name)?;
+        for function in library.functions.keys() {
+            self.names.remove(&function.to_ascii_lowercase());
+        }
+        Some(library)
+    }
+}
+
+/// Runs the sources of libraries; what they come to stands in `new` even when one of them fails.
+fn run_all<S: AsRef<[u8]>>(
+    engine: &Engine,
+    sources: &[S],
+    origin: Origin,
+    new: &mut BTreeMap<String, Library>,
+) -> Result<(), CommandError> {
+    let began = Instant::now();
+    for source in sources {
+        let source = source.as_ref();
+        let head = header::of_library(source)?;
+        // A payload may have any number of libraries, and its client can ask again.
+        let limit = match origin {
+            Origin::Client => LOAD_TIME.min(RESTORE_TIME.saturating_sub(began.elapsed())),
+            Origin::Primary | Origin::Load => RESTORE_TIME,
+        };
+        if new.contains_key(&head.name) {
+            return Err(CommandError::text(format!("ERR Library '{}' already exists", head.name)));
+        }
+        let body = source.get(head.skip..).unwrap_or_default();
+        let registered = engine.load_library(body, limit)?;
+        let functions =
+            registered.into_iter().map(|Registered { name, description, flags, kept }| {
+                (name, Function { description, flags, kept })
+            });
+        let library = Library { source: Arc::from(source), functions: functions.collect() };
+        new.insert(head.name, library);
+    }
+    Ok(())
+}
+
+fn forget<'a>(
+    engine: &Engine,
+    libraries: impl Iterator<Item = &'a Library>,
+) -> Result<(), CommandError> {
+    for function in libraries.flat_map(|library| library.functions.values()) {
+        engine
+            .forget(&function.kept)
+            .map_err(|error| CommandError::text(format!("ERR {error}")))?;
+    }
+    Ok(())
+}
+
+impl std::fmt::Debug for Functions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.libraries.keys()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;

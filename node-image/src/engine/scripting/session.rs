@@ -1,0 +1,457 @@
+//! One run of a script: what it is allowed, the functions that reach the core while it runs, and
+//! its result.
+//!
+//! The Lua state knows nothing of the core. For the time of a run, and no longer, its functions
+//! find the session, which borrows the request's [`Ctx`] (see [`crate::lua::host`]). Not known
+//! here: what commands do.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::rc::Rc;
+use std::time::Instant;
+
+use holdfast_wire::resp::reply::Bound;
+use holdfast_wire::resp::request::{Limits, Parser, Step};
+use holdfast_wire::resp::{Protocol, ReplyBuf};
+use mlua::{Function, Value};
+
+use super::Running;
+use crate::base::clock;
+use crate::commands::{CommandError, Ctx, Origin, Outcome};
+use crate::config::Name;
+use crate::engine::clients::monitor::Source;
+use crate::engine::dispatch::from_script::{self, Rules};
+use crate::engine::keyspace::memory;
+use crate::engine::replication::receive::memory_limit;
+use crate::engine::{persistence, replication, shutdown};
+use crate::lua::debugger::Debugger;
+use crate::lua::host::Host;
+use crate::lua::runtime::{Arguments, Ended, Engine, LOOK_EVERY, LUA_BYTES_MAX, Place};
+use crate::lua::shebang::ScriptFlags;
+use crate::lua::{api, reply};
+use crate::net::transport::Socket;
+use crate::server::busy_script;
+
+/// Room for the reply of a command, to begin with.
+const REPLY_BYTES: usize = 128;
+
+/// The most that an order to the debugger may have.
+const ORDER_BYTES_MAX: usize = 64 << 10;
+
+/// What Lua could not hold need not be made.
+const BOUND: Bound = Bound { bytes_max: LUA_BYTES_MAX, has_memory: memory::has_room_for };
+
+const REPLY_TOO_LARGE: CommandError =
+    CommandError::new("ERR the reply is larger than the memory that scripts have");
+
+/// What is to be run.
+pub struct Program {
+    /// The state that it lives in.
+    pub engine: Rc<Engine>,
+    /// Its code.
+    pub function: Function,
+    /// Its digest, or the function's name.
+    pub name: Rc<str>,
+    /// What it says of itself.
+    pub flags: ScriptFlags,
+    /// It is called by FCALL and gets its keys and arguments as arguments.
+    pub is_function: bool,
+}
+
+struct Session<'c, 'x> {
+    ctx: &'c mut Ctx<'x>,
+    rules: Rules,
+    resp3: bool,
+    began: Instant,
+    debugger: Option<Rc<Debugger>>,
+    /// What the client that debugs has sent.
+    heard: Vec<u8>,
+}
+
+/// Runs a program; `read_only` for the commands that end in `_RO`.
+pub fn run(
+    ctx: &mut Ctx<'_>,
+    program: &Program,
+    read_only: bool,
+    keys: &[&[u8]],
+    argv: &[&[u8]],
+) -> Result<Outcome, CommandError> {
+    check(ctx, program.flags, read_only)?;
+    let flags = program.flags;
+    let rules = Rules {
+        client: ctx.client,
+        origin: ctx.origin,
+        read_only: read_only || flags.has(ScriptFlags::NO_WRITES),
+        allow_oom: flags.has(ScriptFlags::ALLOW_OOM),
+        cross_slots: flags.has(ScriptFlags::CROSS_SLOTS) || flags.has(ScriptFlags::UNSAID),
+        slot: ctx.core.current_slot,
+        admitted: ctx.core.current_slot,
+        wrote: false,
+        replicates: true,
+    };
+    let (keys, argv) = program
+        .engine
+        .lists(keys, argv)
+        .map_err(|error| CommandError::text(format!("ERR failed to call the script: {error}")))?;
+    // Arguments of a function, globals of a script.
+    let arguments = if program.is_function { Arguments::Given } else { Arguments::Global };
+    let debugger = begin_to_debug(ctx, program)?;
+    ctx.core.show_in_any_case(Source::Client(ctx.client), ctx.db, ctx.command, ctx.args);
+    let began = Instant::now();
+    ctx.core.scripts.running = Some(Running {
+        name: Rc::clone(&program.name),
+        is_function: program.is_function,
+        request: Vec::new(),
+        began,
+        wrote: false,
+        is_busy: false,
+        is_killed: false,
+    });
+    let (id, slot) = (ctx.client, ctx.core.current_slot);
+    let db = ctx.core.clients.get(id).map(|client| client.db);
+    let mut session = Session { ctx, rules, resp3: false, began, debugger, heard: Vec::new() };
+    let (function, look_at) = (&program.function, began + LOOK_EVERY);
+    let ended = program.engine.invoke(&mut session, function, arguments(keys, argv), look_at);
+    if let Some(debugger) = session.debugger.take() {
+        session.send(&debugger.last_answer());
+        session.ctx.core.close_after_reply(id);
+        // A hook that stays finds no debugger, and costs a little time.
+        let _ = program.engine.debug(None);
+    }
+    let Session { ctx, resp3, .. } = session;
+    ctx.core.scripts.running = None;
+    ctx.core.current_slot = slot;
+    if let (Some(db), Some(client)) = (db, ctx.core.clients.get_mut(id)) {
+        client.db = db;
+    }
+    conclude(ctx, program, ended, resp3)
+}
+
+/// The debugger of a script whose client has asked for one. It speaks past the client's queue of
+/// replies, so that must be empty.
+fn begin_to_debug(ctx: &Ctx<'_>, program: &Program) -> Result<Option<Rc<Debugger>>, CommandError> {
+    let client = ctx.core.clients.get(ctx.client);
+    let Some(client) = client.filter(|client| client.debugs && !program.is_function) else {
+        return Ok(None);
+    };
+    if ctx.command.name.starts_with("evalsha") {
+        return Err(CommandError::new("ERR Please use EVAL instead of EVALSHA for debugging"));
+    }
+    if ctx.in_exec || !ctx.reply.is_empty() || !client.output.is_empty() {
+        return Err(CommandError::new(
+            "ERR a script is debugged outside of pipelines and transactions only",
+        ));
+    }
+    let begun = program.engine.debug(ctx.core.scripts.text(program.name.as_bytes()));
+    begun.map_err(|error| CommandError::text(format!("ERR {}", api::error_text(&error))))
+}
+
+fn conclude(
+    ctx: &mut Ctx<'_>,
+    program: &Program,
+    ended: mlua::Result<Ended>,
+    resp3: bool,
+) -> Result<Outcome, CommandError> {
+    match ended {
+        Ok(Ended::Well(value)) => answer(ctx, program, value, resp3),
+        Ok(Ended::Failed(error)) => fail(ctx, &program.name, &error),
+        Ok(Ended::Killed(place)) => {
+            // The text is the same for functions, dots and all.
+            let text = "ERR Script killed by user with SCRIPT KILL...";
+            Err(CommandError::text(with_place(text, &program.name, place.as_ref())))
+        }
+        // Like any error of a script: what it has done stays.
+        Ok(Ended::Exhausted(place)) => {
+            let text = "ERR Script has run more instructions than holdfast-script-instructions-max \
+                        allows.";
+            Err(CommandError::text(with_place(text, &program.name, place.as_ref())))
+        }
+        Err(error) => {
+            let text = format!("ERR {}", api::error_text(&error));
+            Err(CommandError::text(with_place(&text, &program.name, None)))
+        }
+    }
+}
+
+/// The reply of a program that ended well. An error in it is one of the script's own unless a
+/// command inside has been counted for it; either way the script counts as failed.
+fn answer(
+    ctx: &mut Ctx<'_>,
+    program: &Program,
+    value: Value,
+    resp3: bool,
+) -> Result<Outcome, CommandError> {
+    let Ctx { core, reply, command, .. } = ctx;
+    let mark = reply.mark();
+    let mut failed = false;
+    let mut on_error = |text: &[u8], counted: bool| {
+        failed = true;
+        if !counted {
+            core.shared.stats.error_replies.add(1);
+            let text = String::from_utf8_lossy(text);
+            core.observed.error(text.strip_prefix('-').unwrap_or(&text));
+        }
+    };
+    let written = reply::write(program.engine.lua(), reply, value, resp3, &mut on_error);
+    if let Err(error) = written {
+        reply.truncate(mark);
+        return Err(CommandError::text(format!("ERR {}", api::error_text(&error))));
+    }
+    core.observed.of(command).failed += u64::from(failed);
+    Ok(Outcome::Done)
+}
+
+/// What must hold before a program begins. One that says nothing of itself is judged command by
+/// command.
+fn check(ctx: &mut Ctx<'_>, flags: ScriptFlags, read_only: bool) -> Result<(), CommandError> {
+    let core = &mut *ctx.core;
+    if core.scripts.running.is_some() {
+        // Not even DEBUG SET-DISABLE-DENY-SCRIPTS lets a script run a script.
+        return Err(CommandError::new("ERR This Redis command is not allowed from script"));
+    }
+    if ctx.origin != Origin::Client {
+        return Ok(());
+    }
+    let said = !flags.has(ScriptFlags::UNSAID);
+    if said && flags.has(ScriptFlags::NO_CLUSTER) && core.is_cluster() {
+        return Err(CommandError::new(
+            "ERR Can not run script on cluster, 'no-cluster' flag is set.",
+        ));
+    }
+    if !flags.has(ScriptFlags::ALLOW_STALE) && memory_limit::refuses_stale_reads(core) {
+        return Err(CommandError::new(
+            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+        ));
+    }
+    if !said {
+        return Ok(());
+    }
+    if !flags.has(ScriptFlags::NO_WRITES) {
+        if read_only {
+            return Err(CommandError::new(
+                "ERR Can not execute a script with write flag using *_ro command.",
+            ));
+        }
+        let refused = replication::refuse_write(core).or_else(|| persistence::refuse_write(core));
+        if let Some(error) = refused {
+            return Err(error);
+        }
+        if !flags.has(ScriptFlags::ALLOW_OOM) && core.memory.is_short {
+            return Err(CommandError::new(
+                "OOM allow-oom flag is not set on the script, can not run it when used memory > \
+                 'maxmemory'",
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl Session<'_, '_> {
+    /// Waits until the client's socket has moved some bytes, and tells how many; none when it has
+    /// ended or the script is to. Others are looked after meanwhile.
+    fn transfer(&mut self, mut by: impl FnMut(&mut Socket) -> io::Result<usize>) -> Option<usize> {
+        loop {
+            let client = self.ctx.core.clients.get_mut(self.rules.client)?;
+            let socket = client.socket.as_mut()?;
+            socket.push().ok()?;
+            match by(socket) {
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+                moved => return moved.ok().filter(|count| *count > 0),
+            }
+            if self.tick() {
+                return None;
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+
+    fn send(&mut self, mut bytes: &[u8]) -> Option<()> {
+        while !bytes.is_empty() {
+            bytes = bytes.get(self.transfer(|socket| socket.write(bytes))?..)?;
+        }
+        Some(())
+    }
+}
+
+impl Host for Session<'_, '_> {
+    fn converse(&mut self, answer: &[u8]) -> Option<Vec<Vec<u8>>> {
+        self.send(answer)?;
+        let (limits, mut piece) = (Limits::authenticated(ORDER_BYTES_MAX), [0; 4096]);
+        while self.heard.len() <= ORDER_BYTES_MAX && !self.tick() {
+            let mut parser = Parser::new();
+            let (words, end) = match parser.next(&self.heard, 0, &limits).ok()? {
+                Step::Inline { words, end } => (words, end),
+                Step::Request { end } => {
+                    let words =
+                        parser.args().iter().filter_map(|word| self.heard.get(word.clone()));
+                    (words.map(<[u8]>::to_vec).collect(), end)
+                }
+                Step::Incomplete => {
+                    let count = self.transfer(|socket| socket.read(&mut piece))?;
+                    self.heard.extend_from_slice(piece.get(..count)?);
+                    continue;
+                }
+            };
+            self.heard.drain(..end);
+            return Some(words);
+        }
+        None
+    }
+
+    fn command(&mut self, words: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
+        let protocol = if self.resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+        let mut reply =
+            ReplyBuf::from_bytes(Vec::with_capacity(REPLY_BYTES), protocol).within(BOUND);
+        let core = &mut *self.ctx.core;
+        let called = from_script::call(core, &mut self.rules, words, &mut reply);
+        if let Some(debugger) = &self.debugger {
+            let shown = called.as_ref().map(|()| reply.as_bytes());
+            debugger.note_command(words, shown.map_err(CommandError::as_str));
+        }
+        let error = match called {
+            Ok(()) if reply.is_over() => REPLY_TOO_LARGE,
+            Ok(()) => return Ok(reply),
+            Err(error) => error,
+        };
+        core.shared.stats.error_replies.add(1);
+        core.observed.error(error.as_str());
+        Err(error)
+    }
+
+    fn instructions_max(&self) -> Option<u64> {
+        let max = self.ctx.core.config.int(Name::HoldfastScriptInstructionsMax);
+        // What is replayed is nobody's to end.
+        let counts = max > 0 && self.rules.origin == Origin::Client;
+        counts.then_some(max.unsigned_abs())
+    }
+
+    fn may_run(&mut self, words: &[&[u8]]) -> Result<bool, CommandError> {
+        let command = from_script::named(words)
+            .ok_or(CommandError::new("ERR Invalid command passed to redis.acl_check_cmd()"))?;
+        let client = self.ctx.core.clients.get(self.rules.client);
+        Ok(client.is_none_or(|client| {
+            client.user.is_unrestricted() || client.user.check(command, words).is_ok()
+        }))
+    }
+
+    fn set_resp3(&mut self, resp3: bool) {
+        self.resp3 = resp3;
+    }
+
+    /// The log is one for files and replicas, so that one of them alone cannot be
+    /// chosen.
+    fn set_repl(&mut self, wanted: u8) -> Option<&'static str> {
+        const NONE: u8 = 0;
+        const ALL: u8 = 3;
+        match wanted {
+            NONE | ALL => {
+                self.rules.replicates = wanted == ALL;
+                None
+            }
+            _ => Some("The append-only file and replicas read one log: use REPL_ALL or REPL_NONE."),
+        }
+    }
+
+    /// Tells the node that this core is alive, and looks after the other clients once the script
+    /// has taken too long; true when it is to end.
+    fn tick(&mut self) -> bool {
+        let core = &mut *self.ctx.core;
+        core.shared.stats.core_tick_ms.set(clock::unix_ms() as i64);
+        let limit_ms = core.config.int(Name::LuaTimeLimit);
+        let ran_ms = i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX);
+        // What is replayed is nobody's to end, and nobody is served while the data is loaded.
+        if limit_ms == 0 || ran_ms < limit_ms || self.rules.origin != Origin::Client {
+            return false;
+        }
+        if let Some(running) = &mut core.scripts.running
+            && !std::mem::replace(&mut running.is_busy, true)
+        {
+            running.request = self.ctx.args.iter().map(|arg| arg.to_vec()).collect();
+            tracing::warn!(
+                "Slow script detected: still in execution after {ran_ms} milliseconds. You can try \
+                 killing the script using the SCRIPT KILL or FUNCTION KILL command. Script name \
+                 is: {}.",
+                running.name
+            );
+        }
+        busy_script::look(core, self.rules.client);
+        if core.shutdown.is_under_way() {
+            // Half a script must not reach files and replicas. Where the node may have to stay it
+            // must all the same: it would serve on with data that nobody else has.
+            if !core.unit.is_empty() && shutdown::make_final(core) {
+                core.unit.make_void();
+                // Nobody hears that what was written is safe.
+                core.close(self.rules.client);
+            }
+            return true;
+        }
+        core.scripts.running.as_ref().is_some_and(|running| running.is_killed)
+    }
+}
+
+/// The error reply of a script: the error's own text, and where it was raised.
+fn fail(ctx: &mut Ctx<'_>, name: &str, error: &Value) -> Result<Outcome, CommandError> {
+    let text = api::value_text(error);
+    let (place, counted) = match error {
+        Value::Table(table) => {
+            let source = table.raw_get::<Option<String>>("source").ok().flatten();
+            let line = table.raw_get::<Option<usize>>("line").ok().flatten();
+            let place = source.zip(line).map(|(source, line)| Place { source, line });
+            let counted = table.raw_get::<bool>("ignore_error_stats_update").unwrap_or(false);
+            (place, counted)
+        }
+        _ => (None, false),
+    };
+    let text = with_place(&text, name, place.as_ref());
+    if !counted {
+        return Err(CommandError::text(text));
+    }
+    // The command inside has been counted as an error; the script only counts as failed.
+    ctx.core.observed.of(ctx.command).failed += 1;
+    reply::write_error_line(ctx.reply, text.as_bytes());
+    Ok(Outcome::Done)
+}
+
+fn with_place(text: &str, name: &str, place: Option<&Place>) -> String {
+    match place {
+        Some(Place { source, line }) => format!("{text} script: {name}, on {source}:{line}."),
+        None => format!("{text} script: {name}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::core::tests::{connect, core, say, set};
+    use crate::engine::shutdown;
+    use std::io::Write;
+
+    /// The story: SHUTDOWN NOSAVE ended a script that had written, and was refused itself, since
+    /// the append-only file had just been switched on. The node served on, and no file and no
+    /// replica ever got what the script had written.
+    #[test]
+    fn what_a_script_wrote_is_logged_unless_the_node_ends_for_certain() {
+        for (appendonly, ends) in [("no", true), ("yes", false)] {
+            let mut core = core();
+            set(&mut core, "busy-reply-threshold", "1");
+            set(&mut core, "appendonly", appendonly);
+            let (looping, _first) = connect(&mut core);
+            let (_, mut other) = connect(&mut core);
+            other.write_all(b"SHUTDOWN NOSAVE\r\n").unwrap();
+            let script = "redis.call('set', 'k', 'v') while true do end";
+            say(&mut core, looping, &["MULTI"]);
+            say(&mut core, looping, &["EVAL", script, "0"]);
+            say(&mut core, looping, &["SET", "later", "v"]);
+            say(&mut core, looping, &["EXEC"]);
+            assert_eq!(core.log.is_empty(), ends);
+            assert_eq!(core.clients.get(looping).unwrap().close_now, ends);
+            // Nobody builds on what is in memory only.
+            let (writer, _third) = connect(&mut core);
+            say(&mut core, writer, &["APPEND", "k", "w"]);
+            assert_eq!(core.log.is_empty(), ends);
+            shutdown::on_turn(&mut core);
+            assert_eq!(core.shutdown.is_under_way(), ends);
+            let refused = shutdown::abort(&mut core).unwrap_err();
+            assert_eq!(refused.as_str().contains("cannot be called off"), ends);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The logs of large requests and of large replies: the last of each, with their arguments cut
+//! short. The slow log is in [`crate::engine::stats::latency`]; COMMANDLOG shows all three.
+//!
+//! Not known here: why they are large.
+
+use std::collections::VecDeque;
+
+use super::latency::{SlowCommand, shortened};
+use crate::config::{Config, Name};
+
+/// What a log is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Large {
+    /// The bytes of the request, as the protocol has it.
+    Request,
+    /// The bytes of the reply.
+    Reply,
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    entries: VecDeque<SlowCommand>,
+    next_id: u64,
+    from_bytes: Option<u64>,
+    entries_max: usize,
+}
+
+/// Both logs.
+#[derive(Debug, Default)]
+pub struct CommandLog {
+    requests: Log,
+    replies: Log,
+}
+
+impl CommandLog {
+    /// Takes thresholds and lengths from the configuration.
+    pub fn configure(&mut self, config: &Config) {
+        let set = |log: &mut Log, from: Name, max: Name| {
+            log.from_bytes = u64::try_from(config.int(from)).ok();
+            log.entries_max = config.size(max);
+            log.entries.truncate(log.entries_max);
+        };
+        set(
+            &mut self.requests,
+            Name::CommandlogRequestLargerThan,
+            Name::CommandlogLargeRequestMaxLen,
+        );
+        set(&mut self.replies, Name::CommandlogReplyLargerThan, Name::CommandlogLargeReplyMaxLen);
+    }
+
+    fn log(&self, kind: Large) -> &Log {
+        match kind {
+            Large::Request => &self.requests,
+            Large::Reply => &self.replies,
+        }
+    }
+
+    fn log_mut(&mut self, kind: Large) -> &mut Log {
+        match kind {
+            Large::Request => &mut self.requests,
+            Large::Reply => &mut self.replies,
+        }
+    }
+
+    /// True when so many bytes belong into the log.
+    pub fn wants(&self, kind: Large, bytes: usize) -> bool {
+        let log = self.log(kind);
+        log.entries_max > 0 && log.from_bytes.is_some_and(|least| bytes as u64 >= least)
+    }
+
+    /// Adds a command.
+    pub fn add(
+        &mut self,
+        kind: Large,
+        at_s: i64,
+        bytes: usize,
+        args: &[&[u8]],
+        client: (&str, &[u8]),
+    ) {
+        let (address, name) = client;
+        let log = self.log_mut(kind);
+        log.entries.push_front(SlowCommand {
+            id: log.next_id,
+            at_s,
+            micros: bytes as u64,
+            args: shortened(args),
+            address: address.to_owned(),
+            name: name.to_vec(),
+        });
+        log.next_id += 1;
+        log.entries.truncate(log.entries_max);
+    }
+
+    /// The newest first; what stands for microseconds is bytes.
+    pub fn entries(&self, kind: Large) -> &VecDeque<SlowCommand> {
+        &self.log(kind).entries
+    }
+
+    /// Forgets all.
+    pub fn clear(&mut self, kind: Large) {
+        self.log_mut(kind).entries.clear();
+    }
+}
+
+/// The bytes of a request in the form of the protocol that clients use.
+pub fn request_bytes(args: &[&[u8]]) -> usize {
+    let digits = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + 1;
+    let one = |arg: &&[u8]| digits(arg.len()) + arg.len() + 5;
+    digits(args.len()) + 3 + args.iter().map(one).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_request_are_those_of_its_encoding() {
+        let many = [&b"x"[..]; 12];
+        for args in [&[&b"PING"[..]][..], &[b"SET", b"aaaaaaaaaaaaaaaaaa", b""], &many] {
+            let encoded = holdfast_wire::resp::request::encode(args);
+            assert_eq!(request_bytes(args), encoded.len());
+        }
+    }
+}

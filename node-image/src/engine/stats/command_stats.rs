@@ -1,0 +1,207 @@
+//! What was seen of commands and errors: INFO's commandstats, latencystats and errorstats.
+//!
+//! Not known here: what the commands did.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use super::latency::histogram::Histogram;
+use crate::engine::dispatch::spec::Command;
+
+/// How many kinds of errors are kept apart; a client can invent codes, memory must not follow.
+const ERROR_KINDS_MAX: usize = 128;
+
+/// One command's numbers.
+#[derive(Debug, Clone, Default)]
+pub struct CommandCount {
+    /// Times it ran.
+    pub calls: u64,
+    /// Nanoseconds in all.
+    pub nanos: u64,
+    /// Times it was refused before it ran.
+    pub rejected: u64,
+    /// Times it ran and gave an error.
+    pub failed: u64,
+    /// How long its calls took, while `latency-tracking` is on.
+    pub histogram: Option<Box<Histogram>>,
+}
+
+impl CommandCount {
+    /// It ran; `tracked` puts the call into the distribution.
+    pub fn ran(&mut self, took: Duration, tracked: bool) {
+        self.calls += 1;
+        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        self.nanos = self.nanos.saturating_add(nanos);
+        if tracked {
+            if self.histogram.is_none() {
+                self.histogram = Histogram::new().map(Box::new);
+            }
+            if let Some(histogram) = &mut self.histogram {
+                histogram.record(nanos);
+            }
+        }
+    }
+}
+
+/// Numbers of all commands and errors.
+#[derive(Debug, Default)]
+pub struct Observed {
+    /// By the command's number in the table; shorter than the table while later ones never ran.
+    commands: Vec<Option<(&'static Command, CommandCount)>>,
+    errors: BTreeMap<String, u64>,
+    /// What happens in a second.
+    pub rates: Rates,
+    /// Where a number would go for which there is no place; there is none such.
+    stray: Option<(&'static Command, CommandCount)>,
+}
+
+/// What happened in some time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Totals {
+    /// Commands run.
+    pub commands: u64,
+    /// Bytes read.
+    pub input_bytes: u64,
+    /// Bytes written.
+    pub output_bytes: u64,
+    /// Of those read, what the primary sent.
+    pub repl_input_bytes: u64,
+    /// Of those written, what replicas got.
+    pub repl_output_bytes: u64,
+}
+
+/// The rates of INFO: totals of the last looks, some of them in a second.
+#[derive(Debug, Default)]
+pub struct Rates {
+    looks: VecDeque<(i64, Totals)>,
+}
+
+/// Looks that are remembered.
+const LOOKS_MAX: usize = 16;
+
+impl Rates {
+    /// Looks at the totals, a few times a second.
+    pub fn look(&mut self, now_ms: i64, totals: Totals) {
+        if self.looks.len() == LOOKS_MAX {
+            self.looks.pop_front();
+        }
+        // CONFIG RESETSTAT has begun anew.
+        if self.looks.back().is_some_and(|(_, last)| last.commands > totals.commands) {
+            self.looks.clear();
+        }
+        self.looks.push_back((now_ms, totals));
+    }
+
+    /// The mean of the last looks, for a second.
+    pub fn per_second(&self) -> Totals {
+        let (Some((from_ms, first)), Some((to_ms, last))) = (self.looks.front(), self.looks.back())
+        else {
+            return Totals::default();
+        };
+        let took_ms = (to_ms - from_ms).max(1) as u64;
+        let rate = |from: u64, to: u64| to.saturating_sub(from) * 1000 / took_ms;
+        Totals {
+            commands: rate(first.commands, last.commands),
+            input_bytes: rate(first.input_bytes, last.input_bytes),
+            output_bytes: rate(first.output_bytes, last.output_bytes),
+            repl_input_bytes: rate(first.repl_input_bytes, last.repl_input_bytes),
+            repl_output_bytes: rate(first.repl_output_bytes, last.repl_output_bytes),
+        }
+    }
+}
+
+/// DEBUG is one command to those who look at numbers, as it is in Redis.
+fn shown_as(command: &'static Command) -> &'static Command {
+    match command.container {
+        "debug" => crate::commands::table::find(b"debug").unwrap_or(command),
+        _ => command,
+    }
+}
+
+/// The name of a command in INFO: `name` or `container|name`.
+pub fn full_name(command: &Command) -> String {
+    match command.container {
+        "" => command.name.to_owned(),
+        container => format!("{container}|{}", command.name),
+    }
+}
+
+impl Observed {
+    /// A command's numbers.
+    pub fn of(&mut self, command: &'static Command) -> &mut CommandCount {
+        let command = shown_as(command);
+        if self.commands.len() <= command.place {
+            self.commands.resize(command.place + 1, None);
+        }
+        let known = self.commands.get_mut(command.place);
+        &mut known.unwrap_or(&mut self.stray).get_or_insert((command, CommandCount::default())).1
+    }
+
+    /// The distribution of a command's calls, if there is one.
+    pub fn histogram(&self, command: &'static Command) -> Option<&Histogram> {
+        let command = shown_as(command);
+        let (_, count) = self.commands.get(command.place)?.as_ref()?;
+        count.histogram.as_deref()
+    }
+
+    /// An error reply, by its text.
+    pub fn error(&mut self, text: &str) {
+        let code = text.split(' ').next().unwrap_or("ERR");
+        if let Some(count) = self.errors.get_mut(code) {
+            *count += 1;
+        } else if self.errors.len() < ERROR_KINDS_MAX {
+            self.errors.insert(code.to_owned(), 1);
+        }
+    }
+
+    /// All commands that were seen, by container and name.
+    pub fn commands(&self) -> Vec<(&'static Command, &CommandCount)> {
+        let mut seen: Vec<_> =
+            self.commands.iter().flatten().map(|(c, count)| (*c, count)).collect();
+        seen.sort_unstable_by_key(|(command, _)| (command.container, command.name));
+        seen
+    }
+
+    /// All error codes that were seen.
+    pub fn errors(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.errors.iter().map(|(code, count)| (code.as_str(), *count))
+    }
+
+    /// What the numbers take.
+    pub fn bytes(&self) -> usize {
+        let histograms = self.commands.iter().flatten().filter_map(|(_, c)| c.histogram.as_ref());
+        let place = size_of::<Option<(&'static Command, CommandCount)>>();
+        histograms.map(|histogram| histogram.bytes()).sum::<usize>()
+            + self.commands.capacity() * place
+            + self.errors.len() * 64
+    }
+
+    /// CONFIG RESETSTAT.
+    pub fn reset(&mut self) {
+        *self = Observed::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_what_the_last_looks_saw_in_a_second() {
+        let mut rates = Rates::default();
+        assert_eq!(rates.per_second(), Totals::default());
+        let totals = |commands, input_bytes, output_bytes| Totals {
+            commands,
+            input_bytes,
+            output_bytes,
+            repl_input_bytes: input_bytes / 2,
+            repl_output_bytes: 0,
+        };
+        for look in 0..40 {
+            rates.look(look as i64 * 100, totals(look * 50, look * 1000, look));
+        }
+        assert_eq!(rates.per_second(), totals(500, 10_000, 10));
+        rates.look(4_000, Totals::default());
+        assert_eq!(rates.per_second(), Totals::default(), "counted anew");
+    }
+}

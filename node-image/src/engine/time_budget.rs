@@ -1,0 +1,192 @@
+//! A share of the core's time for work that can wait: keys that are saved, sent or deleted.
+//!
+//! Turns of a busy core are short, tens of microseconds, and whoever took his least slice in each
+//! of them would take most of the time. So the share is saved up until it makes a slice. Where no
+//! client waits for a reply there is nothing to share.
+//!
+//! What a slice hands on costs other threads several times as much. Where the process has one or
+//! two processors and its clients keep the core busy, that is taken from them as well: time is
+//! *scarce*, the share smaller, and the moment between two requests is no idleness.
+//!
+//! A migration's slice costs most: another node, and the replicas of both. So with few processors
+//! it goes *gently* while there are clients at all, even if they leave the core nearly idle: it
+//! gets a small part of the time that passes, and less of that the busier they are. With a
+//! threshold alone, a migration that slowed its clients down took that for leave to go at full
+//! speed.
+//! Not known here: the work.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use crate::engine::clients::ClientKind;
+use crate::engine::core::Core;
+
+/// One part of so many goes to such work, as a rule and when time is scarce.
+const SHARE: u32 = 5;
+const SCARCE_SHARE: u32 = 10;
+/// The least and the most of a busy turn.
+const SLICE_MIN: Duration = Duration::from_micros(100);
+const SLICE_MAX: Duration = Duration::from_millis(1);
+/// Clients keep a core busy that has run their requests for this part of such a time; writing the
+/// replies takes it as long again, or longer.
+const BUSY_PART: f32 = 10.0;
+const WINDOW_MS: i64 = 50;
+/// What gentle work gets of each millisecond beside clients that ask next to nothing.
+const GENTLE: Duration = Duration::from_micros(25);
+
+/// By the machine, the affinity and the container's limit.
+static HAS_FEW_PROCESSORS: LazyLock<bool> =
+    LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|count| count.get() <= 2));
+
+/// Counts the processors; to be called before any thread is kept on one of them.
+pub(crate) fn count_processors() {
+    LazyLock::force(&HAS_FEW_PROCESSORS);
+}
+
+/// True when threads that work in the background take the processors from the core.
+pub(crate) fn has_few_processors() -> bool {
+    *HAS_FEW_PROCESSORS
+}
+
+/// What one kind of work has saved up.
+#[derive(Debug, Default)]
+pub(crate) struct Pace {
+    saved: Duration,
+    /// Since when the time for clients is added up, and the sum.
+    served: (i64, Duration),
+    /// What part of the time before that went to clients, from 0 to 1.
+    load: f32,
+    /// When gentle work was last asked about.
+    asked_ms: i64,
+    /// Whoever gets what the work hands on has few processors, and clients.
+    pub(crate) spares_another: bool,
+}
+
+impl Pace {
+    /// How long the work may take in this turn, which has taken so long; zero for not at all.
+    /// `idle` is for turns in which nobody waits.
+    pub(crate) fn slice(&mut self, core: &Core, turn_took: Duration, idle: Duration) -> Duration {
+        let is_busy = self.look(core, turn_took);
+        self.of(is_busy, turn_took, idle)
+    }
+
+    /// The same for work that goes gently.
+    pub(crate) fn gentle_slice(
+        &mut self,
+        core: &Core,
+        turn_took: Duration,
+        idle: Duration,
+    ) -> Duration {
+        let is_busy = self.look(core, turn_took);
+        self.gently(core.now_ms, is_busy, turn_took, idle)
+    }
+
+    /// True when a client waits for a reply of this turn.
+    fn look(&mut self, core: &Core, turn_took: Duration) -> bool {
+        // A replica that is being sent a snapshot waits for nothing but this work.
+        let waits = |id| core.clients.get(id).is_some_and(|one| one.kind != ClientKind::Replica);
+        let is_busy = core.to_flush.iter().copied().any(waits);
+        if *HAS_FEW_PROCESSORS {
+            self.note(core.now_ms, if is_busy { turn_took } else { Duration::ZERO });
+        }
+        is_busy
+    }
+
+    /// True while time is scarce: turns come by themselves, and none is made for the work.
+    pub(crate) fn is_scarce(&self) -> bool {
+        self.load * BUSY_PART > 1.0
+    }
+
+    /// True while gentle work is held back: no turn is made for it at once, but one soon.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.load > 0.0 || !self.served.1.is_zero() || self.spares_another
+    }
+
+    fn note(&mut self, now_ms: i64, served: Duration) {
+        let (since_ms, sum) = self.served;
+        self.served.1 += served;
+        if !(0..WINDOW_MS).contains(&(now_ms - since_ms)) {
+            self.load = sum.div_duration_f32(Duration::from_millis(now_ms.abs_diff(since_ms)));
+            self.served = (now_ms, served);
+        }
+    }
+
+    fn of(&mut self, is_busy: bool, turn_took: Duration, idle: Duration) -> Duration {
+        if !is_busy && !self.is_scarce() {
+            return idle;
+        }
+        self.save(turn_took / if self.is_scarce() { SCARCE_SHARE } else { SHARE })
+    }
+
+    fn gently(
+        &mut self,
+        now_ms: i64,
+        is_busy: bool,
+        turn_took: Duration,
+        idle: Duration,
+    ) -> Duration {
+        let passed_ms =
+            (now_ms - std::mem::replace(&mut self.asked_ms, now_ms)).clamp(0, WINDOW_MS);
+        if !self.has_clients() {
+            return self.of(is_busy, turn_took, idle);
+        }
+        let free = (1.0 - self.load * BUSY_PART).max(0.0);
+        self.save(turn_took / SHARE + GENTLE.mul_f32(free * passed_ms as f32))
+    }
+
+    fn save(&mut self, time: Duration) -> Duration {
+        self.saved = (self.saved + time).min(SLICE_MAX);
+        if self.saved < SLICE_MIN { Duration::ZERO } else { std::mem::take(&mut self.saved) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_that_can_wait_takes_its_share_and_no_more_however_short_the_turns_are() {
+        let idle = Duration::from_micros(300);
+        for turn_us in [5, 20, 60, 400, 3000] {
+            let (mut pace, turn) = (Pace::default(), Duration::from_micros(turn_us));
+            let slices: Vec<Duration> = (0..1000).map(|_| pace.of(true, turn, idle)).collect();
+            let worked: Duration = slices.iter().sum();
+            assert!(worked <= turn * 1000 / SHARE && worked > turn * 1000 / SHARE / 2, "{turn_us}");
+            let is_slice = |one: &Duration| one.is_zero() || (SLICE_MIN..=SLICE_MAX).contains(one);
+            assert!(slices.iter().all(is_slice));
+        }
+        assert_eq!(Pace::default().of(false, Duration::ZERO, idle), idle);
+    }
+
+    /// The story: the faster a move under full load went, the fewer writes it left, down to half.
+    #[test]
+    fn gentle_work_never_takes_much_beside_clients_and_all_without_them() {
+        let idle = Duration::from_micros(100);
+        for served_us in [1, 10, 50, 90, 110, 200] {
+            let (mut pace, turn) = (Pace::default(), Duration::from_micros(served_us));
+            let second = (1..=1000).map(|ms| {
+                pace.note(ms, turn);
+                pace.gently(ms, true, turn, idle)
+            });
+            let worked_ms = second.sum::<Duration>().as_millis();
+            assert!((18..=42).contains(&worked_ms), "{worked_ms} ms beside {served_us}");
+            (11..13).for_each(|tick| pace.note(tick * 100, Duration::ZERO));
+            assert!(!pace.has_clients());
+            assert_eq!(pace.gently(1200, false, Duration::ZERO, idle), idle);
+            pace.spares_another = true;
+            let second = (1201..=2200).map(|ms| pace.gently(ms, false, Duration::ZERO, idle));
+            assert_eq!(second.sum::<Duration>().as_millis(), 25);
+        }
+    }
+
+    #[test]
+    fn time_is_scarce_for_as_long_as_clients_keep_the_core_busy() {
+        let (mut pace, idle) = (Pace::default(), Duration::from_micros(300));
+        (0..200).for_each(|ms| pace.note(ms, Duration::from_micros(20)));
+        assert_eq!(pace.of(false, Duration::ZERO, idle), idle);
+        (200..400).for_each(|ms| pace.note(ms, Duration::from_micros(400)));
+        assert_eq!(pace.of(false, Duration::ZERO, idle), Duration::ZERO);
+        (5..7).for_each(|tick| pace.note(tick * 100, Duration::ZERO));
+        assert!(!pace.is_scarce());
+    }
+}

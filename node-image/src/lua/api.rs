@@ -1,0 +1,328 @@
+//! The table `redis` that scripts see, and how its functions reach the running script's session.
+//!
+//! The functions stay the same for the life of a Lua state, so a library may keep them; the running
+//! script's session is found by [`host`]. They are functions of the host, not of Lua, so that
+//! `return redis.call(...)` leaves the script's own frame on the stack, and an error can say in
+//! which line it was. Not known here: commands.
+
+use holdfast_wire::resp::reply::ReplyBuf;
+use mlua::{BorrowedBytes, Lua, MultiValue, Table, Value};
+use sha1::{Digest, Sha1};
+
+use super::host::{self, Host};
+use super::{debugger, reply, runtime};
+use crate::commands::CommandError;
+
+/// The version that scripts are told: whose dialect the scripts' functions speak.
+const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
+
+/// An error that reaches the script as a table, as failed commands do.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", String::from_utf8_lossy(.text))]
+struct Failure {
+    text: Vec<u8>,
+    /// It has been counted among the errors already.
+    counted: bool,
+}
+
+pub(super) fn failure(text: &str) -> mlua::Error {
+    mlua::Error::external(Failure { text: format!("ERR {text}").into_bytes(), counted: false })
+}
+
+/// What a script sees of an error of the host: a table for a failed command, else the text.
+pub fn unwrap(lua: &Lua, value: Value) -> mlua::Result<Value> {
+    let Value::Error(error) = &value else { return Ok(value) };
+    match innermost(error) {
+        mlua::Error::ExternalError(inner) => match inner.downcast_ref::<Failure>() {
+            Some(failure) => error_table(lua, &failure.text, failure.counted).map(Value::Table),
+            None => Ok(Value::String(lua.create_string(inner.to_string())?)),
+        },
+        _ => Ok(Value::String(lua.create_string(error_text(error))?)),
+    }
+}
+
+fn innermost(error: &mlua::Error) -> &mlua::Error {
+    match error {
+        mlua::Error::CallbackError { cause, .. } => innermost(cause),
+        other => other,
+    }
+}
+
+/// One line that says what went wrong, without the stack.
+pub fn error_text(error: &mlua::Error) -> String {
+    match innermost(error) {
+        // Where in Lua it happened is nothing for clients.
+        mlua::Error::RuntimeError(text) => {
+            text.split("\nstack traceback:").next().unwrap_or(text).to_owned()
+        }
+        mlua::Error::MemoryError(_) => "not enough memory".to_owned(),
+        other => other.to_string().lines().next().unwrap_or_default().to_owned(),
+    }
+}
+
+/// The text of what a script failed with.
+pub fn value_text(error: &Value) -> String {
+    match error {
+        Value::Table(table) => match table.raw_get::<Value>("err") {
+            Ok(Value::String(text)) => text.to_string_lossy(),
+            _ => "ERR unknown error".to_owned(),
+        },
+        Value::String(text) => format!("ERR {}", text.to_string_lossy()),
+        _ => "ERR unknown error".to_owned(),
+    }
+}
+
+/// The table that stands for an error.
+pub fn error_table(lua: &Lua, text: &[u8], counted: bool) -> mlua::Result<Table> {
+    let table = lua.create_table()?;
+    table.raw_set("err", lua.create_string(text)?)?;
+    if counted {
+        table.raw_set("ignore_error_stats_update", true)?;
+    }
+    Ok(table)
+}
+
+/// The name of a script: 40 hexadecimal digits.
+pub fn sha1_hex(text: &[u8]) -> String {
+    let mut name = String::with_capacity(40);
+    for byte in Sha1::digest(text) {
+        for digit in [byte >> 4, byte & 15] {
+            name.extend(char::from_digit(u32::from(digit), 16));
+        }
+    }
+    name
+}
+
+/// Asks the running script's session.
+fn ask<R>(question: impl FnOnce(&mut dyn Host) -> R) -> mlua::Result<R> {
+    let outside = || mlua::Error::external(Failure { text: host::OUTSIDE.into(), counted: false });
+    host::ask(question).ok_or_else(outside)
+}
+
+/// What libraries find while they register their functions, and scripts find, too.
+pub fn common(lua: &Lua) -> mlua::Result<Table> {
+    let redis = lua.create_table()?;
+    for (name, number) in [
+        ("LOG_DEBUG", 0),
+        ("LOG_VERBOSE", 1),
+        ("LOG_NOTICE", 2),
+        ("LOG_WARNING", 3),
+        ("REDIS_VERSION_NUM", VERSION.1),
+    ] {
+        redis.set(name, number)?;
+    }
+    redis.set("REDIS_VERSION", VERSION.0)?;
+    redis.set("log", lua.create_function(log)?)?;
+    Ok(redis)
+}
+
+/// The table, as scripts or as functions find it.
+pub fn table(lua: &Lua, functions: bool) -> mlua::Result<Table> {
+    let redis = common(lua)?;
+    for (name, number) in
+        [("REPL_NONE", 0), ("REPL_AOF", 1), ("REPL_SLAVE", 2), ("REPL_REPLICA", 2), ("REPL_ALL", 3)]
+    {
+        redis.set(name, number)?;
+    }
+    redis.set("call", lua.create_function(call)?)?;
+    redis.set("pcall", lua.create_function(pcall)?)?;
+    redis.set("acl_check_cmd", lua.create_function(acl_check_cmd)?)?;
+    redis.set("error_reply", lua.create_function(error_reply)?)?;
+    redis.set("status_reply", lua.create_function(status_reply)?)?;
+    redis.set("sha1hex", lua.create_function(sha1hex)?)?;
+    redis.set("setresp", lua.create_function(setresp)?)?;
+    redis.set("set_repl", lua.create_function(set_repl)?)?;
+    if functions {
+        return Ok(redis);
+    }
+    // Effects are replicated in any case.
+    redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
+    redis.set("breakpoint", lua.create_function(breakpoint)?)?;
+    redis.set("debug", lua.create_function(debug)?)?;
+    Ok(redis)
+}
+
+fn breakpoint(lua: &Lua, _: MultiValue) -> mlua::Result<bool> {
+    Ok(runtime::debugger(lua).inspect(|debugger| debugger.stop()).is_some())
+}
+
+fn debug(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
+    if let Some(debugger) = runtime::debugger(lua) {
+        let line = runtime::place_in_script(lua, 0).map_or(0, |place| place.line);
+        let shown: Vec<String> = args.iter().map(debugger::show).collect();
+        debugger.say(&format!("<debug> line {line}: {}", shown.join(", ")));
+    }
+    Ok(())
+}
+
+/// Raises the error that a command replied.
+fn raise(error: &Value) -> mlua::Error {
+    let Value::Table(table) = error else { return failure("failed to run a command") };
+    let text = match table.raw_get::<Value>("err") {
+        Ok(Value::String(text)) => text.as_bytes().to_vec(),
+        _ => Vec::new(),
+    };
+    mlua::Error::external(Failure { text, counted: true })
+}
+
+/// A word of a request: a string, or a number with all its digits.
+enum Word {
+    Text(BorrowedBytes),
+    Digits(String),
+}
+
+impl Word {
+    fn of(value: &Value) -> Option<Self> {
+        let digits = |number| Word::Digits(holdfast_wire::resp::reply::format_double(number));
+        match value {
+            Value::String(text) => Some(Word::Text(text.as_bytes())),
+            Value::Integer(number) => Some(digits(*number as f64)),
+            Value::Number(number) => Some(digits(*number)),
+            _ => None,
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Word::Text(text) => text,
+            Word::Digits(digits) => digits.as_bytes(),
+        }
+    }
+}
+
+/// Has the session answer a request; a refusal is an error within the result.
+fn request<R>(
+    args: &MultiValue,
+    question: impl FnOnce(&mut dyn Host, &[&[u8]]) -> Result<R, CommandError>,
+) -> mlua::Result<Result<R, CommandError>> {
+    if args.is_empty() {
+        return Ok(Err(CommandError::new(
+            "ERR Please specify at least one argument for this redis lib call",
+        )));
+    }
+    let Some(words) = args.iter().map(Word::of).collect::<Option<Vec<Word>>>() else {
+        return Ok(Err(CommandError::new(
+            "ERR Lua redis lib command arguments must be strings or integers",
+        )));
+    };
+    let words: Vec<&[u8]> = words.iter().map(Word::bytes).collect();
+    ask(|host| question(host, &words))
+}
+
+fn run(args: &MultiValue) -> mlua::Result<Result<ReplyBuf, CommandError>> {
+    request(args, |host, words| host.command(words))
+}
+
+/// Raises a refusal that has been counted.
+fn refused(error: &CommandError) -> mlua::Error {
+    mlua::Error::external(Failure { text: error.as_str().into(), counted: true })
+}
+
+fn call(lua: &Lua, args: MultiValue) -> mlua::Result<Value> {
+    let reply = run(&args)?.map_err(|error| refused(&error))?;
+    let value = reply::read(lua, reply.as_bytes())?;
+    if reply.as_bytes().starts_with(b"-") { Err(raise(&value)) } else { Ok(value) }
+}
+
+fn pcall(lua: &Lua, args: MultiValue) -> mlua::Result<Value> {
+    match run(&args)? {
+        Ok(reply) => reply::read(lua, reply.as_bytes()),
+        Err(error) => error_table(lua, error.as_str().as_bytes(), true).map(Value::Table),
+    }
+}
+
+fn acl_check_cmd(_: &Lua, args: MultiValue) -> mlua::Result<bool> {
+    request(&args, |host, words| host.may_run(words))?.map_err(|error| refused(&error))
+}
+
+fn one_text(args: &MultiValue) -> Option<Vec<u8>> {
+    match (args.len(), args.front()) {
+        (1, Some(Value::String(text))) => Some(text.as_bytes().to_vec()),
+        _ => None,
+    }
+}
+
+const NOT_ONE_TEXT: &[u8] = b"ERR wrong number or type of arguments";
+
+fn error_reply(lua: &Lua, args: MultiValue) -> mlua::Result<Table> {
+    let Some(text) = one_text(&args) else { return error_table(lua, NOT_ONE_TEXT, false) };
+    let text = text.strip_prefix(b"-").unwrap_or(&text);
+    // A single word is a text without a code.
+    if text.contains(&b' ') {
+        error_table(lua, text.trim_ascii_end(), false)
+    } else {
+        error_table(lua, &[b"ERR ", text].concat(), false)
+    }
+}
+
+fn status_reply(lua: &Lua, args: MultiValue) -> mlua::Result<Table> {
+    let Some(text) = one_text(&args) else { return error_table(lua, NOT_ONE_TEXT, false) };
+    let table = lua.create_table()?;
+    table.raw_set("ok", lua.create_string(text)?)?;
+    Ok(table)
+}
+
+fn sha1hex(lua: &Lua, args: MultiValue) -> mlua::Result<String> {
+    if args.len() != 1 {
+        return Err(failure("wrong number of arguments"));
+    }
+    let text = lua.coerce_string(args.front().cloned().unwrap_or(Value::Nil))?;
+    Ok(text.map_or_else(|| sha1_hex(b""), |text| sha1_hex(&text.as_bytes())))
+}
+
+fn log(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
+    if args.len() < 2 {
+        return Err(failure("redis.log() requires two arguments or more."));
+    }
+    let level = match args.front() {
+        Some(Value::Integer(level)) => *level,
+        Some(Value::Number(level)) => *level as i64,
+        _ => return Err(failure("First argument must be a number (log level).")),
+    };
+    if !(0..=3).contains(&level) {
+        return Err(failure("Invalid debug level."));
+    }
+    let mut words = Vec::new();
+    for arg in args.iter().skip(1) {
+        words.extend(lua.coerce_string(arg.clone())?.map(|word| word.to_string_lossy()));
+    }
+    let text = words.join(" ");
+    match level {
+        0 => tracing::debug!("{text}"),
+        1 | 2 => tracing::info!("{text}"),
+        _ => tracing::warn!("{text}"),
+    }
+    Ok(())
+}
+
+fn number(args: &MultiValue) -> Option<u8> {
+    match args.front() {
+        Some(Value::Integer(number)) => u8::try_from(*number).ok(),
+        _ => None,
+    }
+}
+
+fn setresp(_: &Lua, args: MultiValue) -> mlua::Result<()> {
+    if args.len() != 1 {
+        return Err(failure("redis.setresp() requires one argument."));
+    }
+    match number(&args) {
+        Some(version @ (2 | 3)) => ask(|host| host.set_resp3(version == 3)),
+        _ => Err(failure("RESP version must be 2 or 3.")),
+    }
+}
+
+fn set_repl(_: &Lua, args: MultiValue) -> mlua::Result<()> {
+    if args.len() != 1 {
+        return Err(failure("redis.set_repl() requires two arguments."));
+    }
+    let Some(wanted @ 0..=3) = number(&args) else {
+        return Err(failure(
+            "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+        ));
+    };
+    match ask(|host| host.set_repl(wanted))? {
+        Some(refused) => Err(failure(refused)),
+        None => Ok(()),
+    }
+}

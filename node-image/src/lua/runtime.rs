@@ -1,0 +1,460 @@
+//! One Lua state: what scripts may reach, how much memory they get, and the look at the clock.
+//!
+//! The state is made of Lua's harmless libraries, our own (`libraries/`), and the prelude
+//! (`prelude.lua`), which shows scripts nothing but read-only stand-ins. What needs the core is
+//! lent for the time of one script only (see [`super::host`]).
+//!
+//! **The watch.** After each so many instructions Lua calls the hook. It looks at the clock, and
+//! when it is time to, has the host look around; once the script is to end, the hook fails at every
+//! instruction, so that no `pcall` of the script gets around it. The same way ends a script that
+//! has run all the instructions that it may: they are counted by the hook, each coroutine for
+//! itself, so that the bound is met within so many.
+//!
+//! Not known here: commands, and where scripts come from.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use mlua::{
+    Function, HookTriggers, Lua, LuaOptions, LuaString, MultiValue, StdLib, Table, Value, VmState,
+};
+
+use super::debugger::Debugger;
+use super::host::{self, Host};
+use super::registration::{self, Registered};
+use super::{api, bulk, libraries};
+use crate::commands::CommandError;
+
+/// Memory that scripts may hold, all together.
+pub const LUA_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Instructions between two looks at the clock: mostly far below a millisecond. One instruction
+/// may join or compare texts of many megabytes, though.
+const INSTRUCTIONS_PER_LOOK: u32 = 2_000;
+
+/// Instructions between two looks once they turned out to take long.
+const SLOW_INSTRUCTIONS_PER_LOOK: u32 = 10;
+
+/// A pause between two looks after which the instructions are thought to be slow ones.
+const SLOW_AFTER: Duration = Duration::from_millis(100);
+
+/// What is held after a script beyond which all waste is collected at once.
+const HELD_BYTES_MAX: usize = LUA_BYTES_MAX / 4;
+
+/// After so many runs of scripts a part of the waste is collected, if it may be more than Lua's own
+/// pace (it lets what it holds double) leaves of a small state.
+const RUNS_PER_COLLECTION: u32 = 50;
+const SMALL_STATE_BYTES: usize = 4 * 1024 * 1024;
+
+/// How often a running script is looked at.
+pub const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// How large that part is: a step looks at about two kilobytes.
+const COLLECTION_STEPS: usize = 50;
+
+const NOT_REGISTERED: &str = "Error registering functions: ";
+
+/// A library that registers its functions has no more time once it is looked at.
+struct Deadline;
+
+impl Host for Deadline {
+    fn tick(&mut self) -> bool {
+        true
+    }
+}
+
+/// When the running script is looked at, and whether it is to end.
+#[derive(Debug, Default)]
+pub struct Watch {
+    /// The host is asked from this time on.
+    look_at: Cell<Option<Instant>>,
+    /// When the clock was last looked at.
+    looked_at: Cell<Option<Instant>>,
+    /// The hook comes at other distances than usual.
+    is_close: Cell<bool>,
+    /// Instructions that the script may still run; `None`: any number.
+    left: Cell<Option<u64>>,
+    /// The script is to end.
+    killed: Cell<bool>,
+    /// Where it was when that was decided.
+    killed_at: RefCell<Option<Place>>,
+    /// Is asked before each line.
+    debugger: RefCell<Option<Rc<Debugger>>>,
+}
+
+/// A line of a script.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Place {
+    /// The name of the script's text, with its `@`.
+    pub source: String,
+    /// From 1.
+    pub line: usize,
+}
+
+/// How a script ended.
+pub enum Ended {
+    /// With this value.
+    Well(Value),
+    /// With a table: `err`, and `source` and `line` when they are known.
+    Failed(Value),
+    /// Because it was told to.
+    Killed(Option<Place>),
+    /// Because it has run all instructions that it may.
+    Exhausted(Option<Place>),
+}
+
+/// A Lua state with everything that scripts find in it.
+pub struct Engine {
+    lua: Lua,
+    /// See [`Watch`].
+    pub watch: Rc<Watch>,
+    stand_in: Table,
+    invoke: Function,
+    /// Lets code that runs see what registers functions, or what functions find.
+    show: Function,
+    /// Compiled scripts by their digests, functions of libraries by numbers. They are kept by Lua:
+    /// the host may hold only a few thousand references, and there may be many more scripts.
+    kept: Table,
+    runs: Cell<u32>,
+    /// What was left when all waste had been collected.
+    kept_bytes: Cell<usize>,
+    /// Functions that were registered so far; the next one is kept under this number.
+    registered: Cell<u64>,
+}
+
+impl Engine {
+    /// A fresh state for scripts or for functions. `seed` begins `math.random`; `deprecated` adds
+    /// what the directive `lua-enable-deprecated-api` is for.
+    pub fn new(seed: u32, deprecated: bool, functions: bool) -> mlua::Result<Self> {
+        let own = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
+        let lua = Lua::new_with(own, LuaOptions::default())?;
+        lua.set_memory_limit(LUA_BYTES_MAX)?;
+        let host = lua.create_table()?;
+        let libraries = lua.create_table()?;
+        libraries.set("redis", api::table(&lua, functions)?)?;
+        if functions {
+            host.set("registration", registration::table(&lua)?)?;
+        }
+        libraries::add(&lua, &libraries)?;
+        host.set("libraries", libraries)?;
+        host.set("text", libraries::text(&lua)?)?;
+        host.set("look", lua.create_function(|lua, ()| look(lua))?)?;
+        host.set("unwrap", lua.create_function(api::unwrap)?)?;
+        host.set(
+            "seed",
+            lua.create_function(move |_, math: Table| {
+                math.get::<Function>("randomseed")?.call::<()>(seed)
+            })?,
+        )?;
+        host.set("compile", lua.create_function(compile_for_lua)?)?;
+        host.set("describe", lua.create_function(describe)?)?;
+        let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
+        let made: Table = prelude.call((host, deprecated))?;
+        lua.gc_collect()?;
+        let watch = Rc::new(Watch::default());
+        lua.set_app_data(Rc::clone(&watch));
+        if deprecated {
+            lua.set_app_data(bulk::HasFinalizers);
+        }
+        set_hook(&lua, &watch, INSTRUCTIONS_PER_LOOK)?;
+        Ok(Engine {
+            watch,
+            stand_in: made.get("stand_in")?,
+            invoke: made.get("invoke")?,
+            show: made.get("show")?,
+            kept: lua.create_table()?,
+            runs: Cell::new(0),
+            kept_bytes: Cell::new(0),
+            registered: Cell::new(0),
+            lua,
+        })
+    }
+
+    /// The state itself.
+    pub fn lua(&self) -> &Lua {
+        &self.lua
+    }
+
+    /// The next script has this source and is debugged; without one, none is any more.
+    pub(crate) fn debug(&self, source: Option<&[u8]>) -> mlua::Result<Option<Rc<Debugger>>> {
+        let debugger = source.map(|source| Rc::new(Debugger::new(source, self.stand_in.clone())));
+        self.watch.debugger.replace(debugger.clone());
+        set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_LOOK).map(|()| debugger)
+    }
+
+    /// Bytes that the state holds.
+    pub fn used_bytes(&self) -> usize {
+        self.lua.used_memory()
+    }
+
+    /// Makes a function of source text and keeps it under a digest; bytecode is refused. The error
+    /// is the compiler's text.
+    pub fn keep(&self, sha: &str, source: &[u8]) -> Result<(), String> {
+        let function = compile(&self.lua, source, "@user_script", self.stand_in.clone())?;
+        self.kept.raw_set(sha, function).map_err(|error| error.to_string())
+    }
+
+    /// The function that is kept under a digest.
+    pub fn kept(&self, sha: &str) -> mlua::Result<Function> {
+        self.kept.raw_get(sha)
+    }
+
+    /// Lets go of the function that is kept under a digest.
+    pub fn forget(&self, sha: &str) -> mlua::Result<()> {
+        self.kept.raw_set(sha, Value::Nil)
+    }
+
+    /// Runs the source of a library and gives the functions that it has registered, which are kept
+    /// under the names that stand with them. An error leaves none of them.
+    pub fn load_library(
+        &self,
+        source: &[u8],
+        limit: Duration,
+    ) -> Result<Vec<Registered>, CommandError> {
+        let error = |what: &str, text: &str| CommandError::text(format!("ERR {what}{text}"));
+        let code = compile(&self.lua, source, "@user_function", self.stand_in.clone())
+            .map_err(|text| error("Error compiling function: ", &text))?;
+        registration::begin(&self.lua, &self.kept, self.registered.get());
+        let ended = self.register(&code, limit);
+        let (registered, next) = registration::end(&self.lua);
+        self.registered.set(next);
+        let failed = match ended {
+            Ok(Ended::Well(_)) if registered.is_empty() => "No functions registered".to_owned(),
+            Ok(Ended::Well(_)) => return Ok(registered),
+            Ok(Ended::Killed(_) | Ended::Exhausted(_)) => {
+                format!("{NOT_REGISTERED}ERR FUNCTION LOAD timeout")
+            }
+            Ok(Ended::Failed(value)) => format!("{NOT_REGISTERED}{}", api::value_text(&value)),
+            Err(other) => format!("{NOT_REGISTERED}ERR {}", api::error_text(&other)),
+        };
+        for function in registered {
+            self.forget(&function.kept).map_err(|other| error("", &other.to_string()))?;
+        }
+        // It may have filled the memory, and nobody may call anything for a long time.
+        self.lua.gc_collect().map_err(|other| error("", &other.to_string()))?;
+        Err(error("", &failed))
+    }
+
+    fn register(&self, code: &Function, limit: Duration) -> mlua::Result<Ended> {
+        self.show.call::<()>(true)?;
+        let due = Instant::now() + limit;
+        let ended = self.invoke(&mut Deadline, code, Arguments::None, due);
+        self.show.call::<()>(false)?;
+        ended
+    }
+
+    /// Lists of the keys and of the other arguments.
+    pub fn lists(&self, keys: &[&[u8]], argv: &[&[u8]]) -> mlua::Result<(Table, Table)> {
+        let list = |words: &[&[u8]]| {
+            self.lua.create_sequence_from(words.iter().map(|word| LuaString::wrap(*word)))
+        };
+        let bytes: usize = keys.iter().chain(argv).map(|word| word.len() + 64).sum();
+        bulk::create(&self.lua, bytes, || Ok((list(keys)?, list(argv)?)))
+    }
+
+    /// Calls a function, for which the host is there meanwhile; it is asked from `look_at` on.
+    pub fn invoke(
+        &self,
+        host: &mut (dyn Host + '_),
+        function: &Function,
+        arguments: Arguments,
+        look_at: Instant,
+    ) -> mlua::Result<Ended> {
+        let (keys, argv, are_global) = match arguments {
+            Arguments::None => (None, None, false),
+            Arguments::Given(keys, argv) => (Some(keys), Some(argv), false),
+            Arguments::Global(keys, argv) => (Some(keys), Some(argv), true),
+        };
+        self.watch.killed.set(false);
+        self.watch.left.set(host.instructions_max());
+        self.watch.look_at.set(Some(look_at));
+        self.watch.looked_at.set(None);
+        let result = host::lend(host, || {
+            self.invoke.call::<(bool, Value)>((function, keys, argv, are_global))
+        });
+        self.watch.look_at.set(None);
+        let killed = self.watch.killed.replace(false);
+        let is_exhausted = self.watch.left.take() == Some(0);
+        if self.watch.is_close.replace(false) {
+            set_hook(&self.lua, &self.watch, INSTRUCTIONS_PER_LOOK)?;
+        }
+        self.collect_a_part()?;
+        self.give_back()?;
+        match result {
+            _ if is_exhausted => Ok(Ended::Exhausted(self.watch.killed_at.take())),
+            _ if killed => Ok(Ended::Killed(self.watch.killed_at.take())),
+            Ok((true, value)) => Ok(Ended::Well(value)),
+            Ok((false, error)) => Ok(Ended::Failed(error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Waste of small scripts is collected now and then, not only when it has doubled.
+    fn collect_a_part(&self) -> mlua::Result<()> {
+        self.runs.set(self.runs.get().wrapping_add(1));
+        if self.runs.get().is_multiple_of(RUNS_PER_COLLECTION)
+            && self.lua.used_memory() > SMALL_STATE_BYTES
+        {
+            for _ in 0..COLLECTION_STEPS {
+                if self.lua.gc_step()? {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Collects what a large script has left. Lua itself would wait until it has doubled, and fail
+    /// before: the next script would find no memory at all.
+    fn give_back(&self) -> mlua::Result<()> {
+        let held = self.lua.used_memory();
+        if held > HELD_BYTES_MAX && held > self.kept_bytes.get() + HELD_BYTES_MAX / 4 {
+            self.lua.gc_collect()?;
+            self.kept_bytes.set(self.lua.used_memory());
+        }
+        Ok(())
+    }
+}
+
+/// How a function gets its keys and its other arguments.
+pub enum Arguments {
+    /// It has none.
+    None,
+    /// As arguments.
+    Given(Table, Table),
+    /// As the globals `KEYS` and `ARGV`.
+    Global(Table, Table),
+}
+
+/// Looks at the clock: for functions of the host that take long.
+pub fn look(lua: &Lua) -> mlua::Result<()> {
+    let watch = lua.app_data_ref::<Rc<Watch>>().map(|watch| Rc::clone(&watch));
+    watch.map_or(Ok(()), |watch| watch.look(lua))
+}
+
+/// The debugger of the script that runs.
+pub(super) fn debugger(lua: &Lua) -> Option<Rc<Debugger>> {
+    lua.app_data_ref::<Rc<Watch>>()?.debugger.borrow().clone()
+}
+
+impl Watch {
+    /// So many instructions have run.
+    fn count(self: &Rc<Self>, lua: &Lua, instructions: u32) -> mlua::Result<()> {
+        if !self.killed.get()
+            && let Some(left) = self.left.get()
+        {
+            let left = left.saturating_sub(u64::from(instructions));
+            self.left.set(Some(left));
+            if left == 0 {
+                return self.end(lua);
+            }
+        }
+        self.look(lua)
+    }
+
+    fn look(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
+        if self.killed.get() {
+            return Err(mlua::Error::runtime("the script is to end"));
+        }
+        let now = Instant::now();
+        let before = self.looked_at.replace(Some(now));
+        if before.is_some_and(|before| now - before > SLOW_AFTER) && !self.is_close.replace(true) {
+            set_hook(lua, self, SLOW_INSTRUCTIONS_PER_LOOK)?;
+        }
+        if self.look_at.get().is_none_or(|due| now < due) {
+            return Ok(());
+        }
+        // A host that is at work has no time; the next look finds it.
+        let Some(is_to_end) = host::ask(|host| host.tick()) else { return Ok(()) };
+        let now = Instant::now();
+        self.looked_at.set(Some(now));
+        self.look_at.set(Some(now + LOOK_EVERY));
+        if is_to_end { self.end(lua) } else { Ok(()) }
+    }
+
+    /// From now on each instruction fails.
+    fn end(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
+        self.killed.set(true);
+        self.killed_at.replace(place_in_script(lua, 0));
+        self.is_close.set(true);
+        set_hook(lua, self, 1)?;
+        Err(mlua::Error::runtime("the script is to end"))
+    }
+}
+
+fn set_hook(lua: &Lua, watch: &Rc<Watch>, every: u32) -> mlua::Result<()> {
+    let watch = Rc::clone(watch);
+    let mut triggers = HookTriggers::new().every_nth_instruction(every);
+    triggers.every_line = watch.debugger.borrow().is_some() && !watch.killed.get();
+    lua.set_global_hook(triggers, move |lua, frame| {
+        if frame.event() != mlua::debug::DebugEvent::Line {
+            watch.count(lua, every)?;
+        } else if let Some((debugger, line)) = debugger(lua).zip(frame.current_line())
+            && frame.source().source.as_deref() == Some("@user_script")
+            && debugger.at_line(lua, line)
+        {
+            watch.end(lua)?;
+        }
+        Ok(VmState::Continue)
+    })
+}
+
+pub(super) fn compile(
+    lua: &Lua,
+    source: &[u8],
+    name: &str,
+    env: Table,
+) -> Result<Function, String> {
+    let chunk = lua.load(source).set_mode(mlua::chunk::ChunkMode::Text).set_environment(env);
+    let name = name.replace('\0', " ");
+    chunk.set_name(name).into_function().map_err(|error| match error {
+        mlua::Error::SyntaxError { message, .. } => message,
+        other => other.to_string(),
+    })
+}
+
+fn compile_for_lua(
+    lua: &Lua,
+    (source, name, env): (LuaString, LuaString, Table),
+) -> mlua::Result<(Value, Value)> {
+    match compile(lua, &source.as_bytes(), &name.to_string_lossy(), env) {
+        Ok(function) => Ok((Value::Function(function), Value::Nil)),
+        Err(text) => Ok((Value::Nil, Value::String(lua.create_string(text)?))),
+    }
+}
+
+/// The line of the script that runs, seen from a level of the stack upwards.
+pub(super) fn place_in_script(lua: &Lua, from: usize) -> Option<Place> {
+    const FRAMES_MAX: usize = 16;
+    for level in from..from + FRAMES_MAX {
+        let found = lua.inspect_stack(level, |frame| {
+            let source = frame.source();
+            let name = source.source.map(|name| name.into_owned()).unwrap_or_default();
+            let in_script = source.what != "C" && name != "=prelude" && name != "=?";
+            if in_script { Some(Place { source: name, line: frame.current_line()? }) } else { None }
+        })?;
+        if found.is_some() {
+            return found;
+        }
+    }
+    None
+}
+
+/// The text of an error value, and the script's line in which it was raised.
+fn describe(
+    lua: &Lua,
+    args: MultiValue,
+) -> mlua::Result<(LuaString, Option<String>, Option<usize>)> {
+    let value = args.front().cloned().unwrap_or(Value::Nil);
+    let place = place_in_script(lua, 1).map(|place| (place.source, place.line));
+    let text = match &value {
+        Value::Table(_) => lua.create_string("unknown error")?,
+        other => match lua.coerce_string(other.clone())? {
+            Some(text) => text,
+            None => lua.create_string(other.type_name())?,
+        },
+    };
+    let (source, line) = place.unzip();
+    Ok((text, source, line))
+}

@@ -1,0 +1,130 @@
+//! Published messages on their way between the core and the bus thread.
+//!
+//! ```text
+//!   PUBLISH ── bag ──> bus thread: a share each turn ──> links, a write each for all of them
+//!   links   ── bag ──> core:       a share each turn ──> clients that listen
+//! ```
+//! How many there are is the choice of clients. So they travel in bags, and the thread that gets
+//! one empties it a share at a time: votes, claims and hand-overs never queue behind messages. What
+//! is on its way is bounded. A message that finds no room is lost and counted, as it is where a
+//! peer reads slowly: messages are delivered at most once.
+//!
+//! Not known here: who listens, and what a link is.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use holdfast_cluster::Published;
+
+/// Bytes on their way in one direction: the longest message that the bus takes, and some more.
+const BYTES_MAX: usize = 33 * 1024 * 1024;
+/// What a message costs beside its text.
+const MESSAGE_BYTES: usize = 96;
+/// A bag with so many messages leaves before the turn ends.
+const BAG_MESSAGES_MAX: usize = 1024;
+/// What a turn spends on messages.
+const SHARE: Duration = Duration::from_millis(1);
+
+fn cost(message: &Published) -> usize {
+    message.channel.len() + message.message.len() + MESSAGE_BYTES
+}
+
+/// How much is on its way in one direction. Both threads count.
+#[derive(Debug, Default)]
+pub(crate) struct Way {
+    bytes: AtomicUsize,
+    lost: AtomicU64,
+}
+
+impl Way {
+    /// Messages that found no room.
+    pub(crate) fn lost(&self) -> u64 {
+        self.lost.load(Relaxed)
+    }
+
+    /// These messages will not be sent.
+    pub(crate) fn discard(&self, messages: &[Published]) {
+        self.bytes.fetch_sub(messages.iter().map(cost).sum(), Relaxed);
+        self.lost.fetch_add(messages.len() as u64, Relaxed);
+    }
+
+    /// Counts a message that was lost.
+    pub(crate) fn lose(&self) {
+        self.lost.fetch_add(1, Relaxed);
+    }
+}
+
+/// One thread's messages: those that are about to leave, and those that have come.
+#[derive(Debug, Default)]
+pub(crate) struct Bags {
+    leaving: Vec<Published>,
+    came: VecDeque<Published>,
+}
+
+impl Bags {
+    /// Puts a message into the bag that leaves next. True when that is full.
+    pub(crate) fn put(&mut self, way: &Way, message: Published) -> bool {
+        let cost = cost(&message);
+        if way.bytes.load(Relaxed) + cost > BYTES_MAX {
+            way.lose();
+        } else {
+            way.bytes.fetch_add(cost, Relaxed);
+            self.leaving.push(message);
+        }
+        self.leaving.len() >= BAG_MESSAGES_MAX
+    }
+
+    /// The bag that leaves now, unless it is empty.
+    pub(crate) fn close(&mut self) -> Option<Vec<Published>> {
+        (!self.leaving.is_empty()).then(|| std::mem::take(&mut self.leaving))
+    }
+
+    /// A bag has come.
+    pub(crate) fn take(&mut self, bag: Vec<Published>) {
+        self.came.extend(bag);
+    }
+
+    /// True while more has come than one turn could handle.
+    pub(crate) fn has_more(&self) -> bool {
+        !self.came.is_empty()
+    }
+
+    /// The next message that has come, until the turn that `began` then has spent its share.
+    pub(crate) fn next(&mut self, way: &Way, began: Instant) -> Option<Published> {
+        if self.came.is_empty() || began.elapsed() >= SHARE {
+            return None;
+        }
+        let message = self.came.pop_front()?;
+        way.bytes.fetch_sub(cost(&message), Relaxed);
+        if self.came.is_empty() {
+            // A burst must not keep its memory for ever.
+            self.came.shrink_to(BAG_MESSAGES_MAX);
+        }
+        Some(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::core::tests::{connect, core, say, set};
+
+    /// The story: one client published faster than the bus thread could send. All of it was kept,
+    /// until the memory of the machine was used up.
+    #[test]
+    fn a_message_that_finds_no_room_is_lost_and_counted() {
+        let mut core = core();
+        set(&mut core, "cluster-enabled", "yes");
+        let (id, _other) = connect(&mut core);
+        let message = "x".repeat(1 << 20);
+        (0..40).for_each(|_| say(&mut core, id, &["PUBLISH", "news", &message]));
+        let way = &core.shared.bus.outgoing;
+        assert!(way.bytes.load(Relaxed) <= BYTES_MAX);
+        assert_eq!(way.lost(), 40 - 32);
+        let mut bags = Bags::default();
+        bags.take(core.pubsub.bags.close().unwrap());
+        while bags.next(way, Instant::now()).is_some() {}
+        assert_eq!(way.bytes.load(Relaxed), 0);
+    }
+}

@@ -1,0 +1,227 @@
+//! Promises about whom a node trusts, over handshakes in memory.
+
+use std::net::{TcpListener, TcpStream};
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rustls::pki_types::ServerName;
+use rustls::{CipherSuite, ClientConnection, Connection, HandshakeKind, ServerConnection};
+
+use super::*;
+use crate::engine::clients::ClientKind;
+use crate::engine::core::tests::{connect, core, say, set};
+use crate::net::transport::Socket;
+use crate::server::busy_script;
+
+/// A folder with an authority and a certificate for `name`; the configuration that names them.
+struct Place {
+    folder: tempfile::TempDir,
+}
+
+impl Place {
+    fn new(name: &str) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let certificate = params.signed_by(&key, &issuer).unwrap();
+        std::fs::write(folder.path().join("ca"), issuer.pem()).unwrap();
+        std::fs::write(folder.path().join("cert"), certificate.pem()).unwrap();
+        std::fs::write(folder.path().join("key"), key.serialize_pem()).unwrap();
+        Place { folder }
+    }
+
+    fn contexts(&self, more: &[(&str, &str)]) -> Result<Contexts, TlsError> {
+        let mut config = Config::default();
+        let path = |file: &str| self.folder.path().join(file).to_str().unwrap().to_owned();
+        let (cert, key, ca) = (path("cert"), path("key"), path("ca"));
+        let files = [("tls-cert-file", &*cert), ("tls-key-file", &key), ("tls-ca-cert-file", &ca)];
+        for (name, value) in files.into_iter().chain([("tls-cluster", "yes")]).chain(more.to_vec())
+        {
+            config.set(crate::config::table::find(name).unwrap(), &[value]).unwrap();
+        }
+        Contexts::load(Settings::of(&config))
+    }
+}
+
+/// Lets both ends speak until they agree, or until one does not; gives the suite.
+fn shake_hands(
+    client: &Contexts,
+    server: &Contexts,
+    name: &str,
+) -> Result<Option<CipherSuite>, rustls::Error> {
+    let [client, _] = meet(client, server, name)?;
+    Ok(client.negotiated_cipher_suite().map(|suite| suite.suite()))
+}
+
+/// The same; gives both ends.
+fn meet(
+    client: &Contexts,
+    server: &Contexts,
+    name: &str,
+) -> Result<[Connection; 2], rustls::Error> {
+    let name = ServerName::try_from(name.to_owned()).unwrap();
+    let mut ends: [Connection; 2] = [
+        ClientConnection::new(Arc::clone(&client.client), name)?.into(),
+        ServerConnection::new(Arc::clone(&server.bus))?.into(),
+    ];
+    for turn in 0..20 {
+        let [a, b] = &mut ends;
+        let (from, to) = if turn % 2 == 0 { (a, b) } else { (b, a) };
+        let mut bytes = Vec::new();
+        while from.wants_write() {
+            from.write_tls(&mut bytes).unwrap();
+        }
+        let mut rest = bytes.as_slice();
+        while !rest.is_empty() {
+            to.read_tls(&mut rest).unwrap();
+            to.process_new_packets()?;
+        }
+    }
+    assert!(ends.iter().all(|end| !end.is_handshaking()));
+    Ok(ends)
+}
+
+#[test]
+fn a_node_under_another_name_than_it_announced_is_refused() {
+    let place = Place::new("*.cache-nodes.default.svc");
+    let ours = place.contexts(&[]).unwrap();
+    shake_hands(&ours, &ours, "cache-0-0.cache-nodes.default.svc").unwrap();
+    assert!(shake_hands(&ours, &ours, "cache-0-0.other.default.svc").is_err());
+}
+
+#[test]
+fn an_address_has_no_name_to_compare() {
+    let ours = Place::new("cache-0-0.cache-nodes").contexts(&[]).unwrap();
+    shake_hands(&ours, &ours, "10.1.2.3").unwrap();
+}
+
+#[test]
+fn without_the_check_of_names_the_authority_alone_decides() {
+    let place = Place::new("a.b");
+    let ours = place.contexts(&[("tls-peer-name-check", "no")]).unwrap();
+    shake_hands(&ours, &ours, "c.d").unwrap();
+    let foreign = Place::new("c.d").contexts(&[]).unwrap();
+    assert!(shake_hands(&ours, &foreign, "c.d").is_err());
+}
+
+#[test]
+fn the_bus_wants_a_certificate_although_clients_need_none() {
+    let place = Place::new("a.b");
+    let ours = place.contexts(&[("tls-auth-clients", "no")]).unwrap();
+    let stranger = Place::new("a.b");
+    std::fs::copy(place.folder.path().join("ca"), stranger.folder.path().join("ca")).unwrap();
+    let stranger = stranger.contexts(&[]).unwrap();
+    // The stranger trusts our authority, but shows a certificate of another one.
+    assert!(shake_hands(&stranger, &ours, "a.b").is_err());
+}
+
+#[test]
+fn protocols_that_are_not_spoken_are_not_agreed_on() {
+    let place = Place::new("a.b");
+    let new = place.contexts(&[("tls-protocols", "TLSv1.3")]).unwrap();
+    let old = place.contexts(&[("tls-protocols", "TLSv1.2")]).unwrap();
+    shake_hands(&old, &old, "a.b").unwrap();
+    assert!(shake_hands(&new, &old, "a.b").is_err());
+}
+
+#[test]
+fn whose_order_of_suites_counts_is_as_the_directive_says() {
+    let place = Place::new("a.b");
+    let mut provider = rustls::crypto::ring::default_provider();
+    let first_of_node = provider.cipher_suites.first().unwrap().suite();
+    // Those of one protocol only, or its version would decide.
+    provider.cipher_suites.retain(|suite| suite.tls13().is_some());
+    provider.cipher_suites.reverse();
+    let first_of_client = provider.cipher_suites.first().unwrap().suite();
+    assert_ne!(first_of_node, first_of_client);
+    let mut roots = RootCertStore::empty();
+    let authority = CertificateDer::from_pem_file(place.folder.path().join("ca")).unwrap();
+    roots.add(authority).unwrap();
+    let client = ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&[&TLS13])
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    for (directive, suite) in [("no", first_of_client), ("yes", first_of_node)] {
+        let more = [("tls-auth-clients", "no"), ("tls-prefer-server-ciphers", directive)];
+        let mut ours = place.contexts(&more).unwrap();
+        ours.bus = Arc::clone(&ours.server);
+        ours.client = Arc::new(client.clone());
+        assert_eq!(shake_hands(&ours, &ours, "a.b").unwrap(), Some(suite), "{directive}");
+    }
+}
+
+/// The directive was accepted and changed nothing.
+#[test]
+fn sessions_are_resumed_unless_the_directive_forbids_it() {
+    let place = Place::new("a.b");
+    for protocol in ["TLSv1.2", "TLSv1.3"] {
+        for (caching, wanted) in [("yes", HandshakeKind::Resumed), ("no", HandshakeKind::Full)] {
+            let more = [("tls-protocols", protocol), ("tls-session-caching", caching)];
+            let ours = place.contexts(&more).unwrap();
+            shake_hands(&ours, &ours, "a.b").unwrap();
+            let [_, server] = meet(&ours, &ours, "a.b").unwrap();
+            assert_eq!(server.handshake_kind(), Some(wanted), "{protocol}, {caching}");
+        }
+    }
+}
+
+/// The story: an authority was renewed in its file, and the node went on to trust the old one,
+/// since it had only looked at the folder.
+#[test]
+fn a_file_in_the_folder_of_authorities_that_is_written_anew_is_noticed() {
+    let place = Place::new("a.b");
+    let folder = place.folder.path().join("authorities");
+    std::fs::create_dir(&folder).unwrap();
+    let authority = std::fs::read_to_string(place.folder.path().join("ca")).unwrap();
+    std::fs::write(folder.join("ca"), &authority).unwrap();
+    let more = [("tls-ca-cert-file", ""), ("tls-ca-cert-dir", folder.to_str().unwrap())];
+    let ours = place.contexts(&more).unwrap();
+    assert_eq!(ours.settings.stamps(), ours.stamps);
+    std::fs::write(folder.join("ca"), authority.repeat(2)).unwrap();
+    assert_ne!(ours.settings.stamps(), ours.stamps);
+}
+
+/// The story: who came while a script had taken too long was served as the default user, whatever
+/// its certificate said, and could end the script.
+#[test]
+fn a_certificate_tells_who_comes_also_beside_a_script() {
+    let mut core = core();
+    set(&mut core, "tls-auth-clients-user", "cn");
+    let (admin, _other) = connect(&mut core);
+    say(&mut core, admin, &["ACL", "SETUSER", "somebody", "on"]);
+    let contexts = Place::new("somebody").contexts(&[]).unwrap();
+
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut other = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (socket, _) = listener.accept().unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let socket = mio::net::TcpStream::from_std(socket);
+    let socket = Socket::accepted(socket, Arc::clone(&contexts.server)).unwrap();
+    let id = core.clients.add(ClientKind::Normal, Some(socket), core.now_ms);
+
+    let name = ServerName::try_from("somebody").unwrap();
+    let mut session = ClientConnection::new(Arc::clone(&contexts.client), name).unwrap();
+    loop {
+        while session.wants_write() {
+            session.write_tls(&mut other).unwrap();
+        }
+        busy_script::look(&mut core, admin);
+        if !session.is_handshaking() {
+            break;
+        }
+        session.read_tls(&mut other).unwrap();
+        session.process_new_packets().unwrap();
+    }
+    assert_eq!(core.clients.get(id).unwrap().user.name, b"somebody");
+}
+
+#[test]
+fn a_missing_authority_is_told_by_the_directives_name() {
+    let place = Place::new("a.b");
+    let error = place.contexts(&[("tls-ca-cert-file", "")]).unwrap_err();
+    assert!(error.to_string().contains("tls-ca-cert-file"), "{error}");
+}

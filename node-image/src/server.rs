@@ -1,0 +1,306 @@
+//! One turn of a core: what came in, what is due, what goes out.
+//!
+//!   wait -> mailbox -> sockets -> clients that may go on -> what is due -> end of turn -> replies
+//!
+//! The end of a turn is where everybody who reads the effect log has a look (file, replicas,
+//! migrations), before any reply of the turn leaves; so one write and one fsync serve all clients
+//! of the turn. Sockets are edge-triggered: who stops reading before the socket is empty is put on
+//! a list and read again in the next turn.
+//!
+//! Tokens: 0 the mailbox, 1.. listeners, [`REPLICATION_TOKENS`] belong to that module, clients
+//! begin
+//! at [`CLIENT_TOKENS`] with their place in the slab. Not known here: what requests say.
+
+pub(crate) mod accept;
+pub(crate) mod busy_script;
+mod cron;
+mod send_budget;
+pub(crate) mod socket;
+
+use std::ops::Range;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use mio::{Events, Poll, Token};
+
+use crate::base::clock::unix_ms;
+use crate::disk;
+use crate::engine::acl::mounted;
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::{self, write_lease};
+use crate::engine::keyspace::{defrag, eviction};
+use crate::engine::persistence::{self, snapshot};
+use crate::engine::stats::latency::Stopwatch;
+use crate::engine::{cluster, migration, replication, shutdown};
+use crate::messages::ToCore;
+
+pub use accept::{ListenError, listen, listen_at, listen_external, listen_secured};
+
+/// Token of the mailbox's waker.
+pub const MAILBOX: Token = Token(0);
+/// Tokens of listeners.
+pub(crate) const LISTENERS: Range<usize> = 1..0x100;
+/// Tokens that [`crate::engine::replication`] may use; their events go to `replication::on_ready`.
+pub const REPLICATION_TOKENS: Range<usize> = 0x100..0x200;
+/// The first client's token.
+const CLIENT_TOKENS: usize = 0x1000;
+
+/// Bytes that one read asks for.
+const READ_BYTES: usize = 64 * 1024;
+
+/// Bytes of large strings that one turn copies for those who would change them.
+const COPY_BYTES: usize = 2 * 1024 * 1024;
+
+/// What the poll says of one socket.
+struct Ready {
+    token: Token,
+    readable: bool,
+    writable: bool,
+    /// The other side sends nothing more.
+    ends: bool,
+}
+
+impl Ready {
+    fn of(event: &mio::event::Event) -> Self {
+        let ends = event.is_read_closed() || event.is_error();
+        let readable = event.is_readable() || ends;
+        Ready { token: event.token(), readable, writable: event.is_writable(), ends }
+    }
+}
+
+/// The loop around a core.
+pub struct EventLoop {
+    poll: Poll,
+    events: Events,
+    mailbox: Receiver<ToCore>,
+    scratch: Box<[u8]>,
+    /// Listeners that had more connections than one turn takes.
+    to_accept: bool,
+    next_tick_ms: i64,
+    ticks: u64,
+    next_look_ms: i64,
+    /// Place of the client whose buffers are looked at next.
+    next_tidied: usize,
+}
+
+impl EventLoop {
+    /// A loop without listeners.
+    pub fn new(poll: Poll, mailbox: Receiver<ToCore>) -> Self {
+        EventLoop {
+            poll,
+            events: Events::with_capacity(1024),
+            mailbox,
+            scratch: vec![0; READ_BYTES].into_boxed_slice(),
+            to_accept: false,
+            next_tick_ms: 0,
+            ticks: 0,
+            next_look_ms: 0,
+            next_tidied: 0,
+        }
+    }
+
+    /// Runs until the node is to end; gives the exit code.
+    pub fn run(&mut self, core: &mut Core) -> u8 {
+        loop {
+            self.turn(core, None);
+            if let Some(code) = core.exit_code {
+                // Nobody is let in whom nobody would answer.
+                core.listeners.clear();
+                self.last_words(core);
+                return code;
+            }
+        }
+    }
+
+    /// One turn. Waits for events at most as long as nothing is due, and at most `wait_ms`.
+    pub fn turn(&mut self, core: &mut Core, wait_ms: Option<u64>) {
+        let wait = self.may_wait(core, wait_ms);
+        if let Err(error) = self.poll.poll(&mut self.events, Some(wait))
+            && error.kind() != std::io::ErrorKind::Interrupted
+        {
+            tracing::warn!("failed to wait for events: {error}");
+        }
+        let mut watch = Stopwatch::start(core.latency.counts_turns);
+        core.now_ms = unix_ms() as i64;
+        core.shared.stats.core_tick_ms.set(core.now_ms);
+        core.turn_began_at = core.log.end();
+        self.read_mailbox(core);
+        cluster::deliver_published(core);
+        write_lease::on_turn(core);
+        watch.passed("mailbox");
+        self.serve_sockets(core);
+        watch.passed("sockets");
+        self.resume_clients(core);
+        dispatch::expire_blocked(core);
+        watch.passed("resumed");
+        if core.now_ms >= self.next_tick_ms {
+            self.tick(core);
+            watch.passed("tick");
+        }
+        self.end_turn(core, &mut watch);
+        watch.stop(&core.shared.stats);
+    }
+
+    fn may_wait(&self, core: &Core, wait_ms: Option<u64>) -> Duration {
+        let busy = !core.to_read.is_empty()
+            || self.to_accept
+            || !core.to_resume.is_empty()
+            || !core.to_flush.is_empty()
+            || !core.to_close.is_empty()
+            || persistence::wants_turn(core)
+            || snapshot::wants_turn(core)
+            || replication::wants_turn(core)
+            || migration::wants_turn(core)
+            || eviction::wants_turn(core)
+            || core.pubsub.bags.has_more()
+            || core.store.has_buried()
+            || core.store.is_copying();
+        if busy {
+            return Duration::ZERO;
+        }
+        let now_ms = unix_ms() as i64;
+        let due_ms = core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.next_tick_ms);
+        let due_ms = due_ms.min(migration::look_again_ms(core)).min(core.memory.defrag.due_ms());
+        let left = u64::try_from(due_ms.saturating_sub(now_ms)).unwrap_or(0);
+        Duration::from_millis(left.min(wait_ms.unwrap_or(u64::MAX)).min(1000))
+    }
+
+    fn read_mailbox(&mut self, core: &mut Core) {
+        while let Ok(message) = self.mailbox.try_recv() {
+            match message {
+                ToCore::Bus(message) => cluster::on_message(core, message),
+                ToCore::Disk(message) => disk::on_message(core, message),
+                ToCore::Answer { token, reply } => core.answer(token, |out| match reply {
+                    Ok(write) => write(out),
+                    Err(error) => out.error(error.as_str()),
+                }),
+                ToCore::Mounted(change) => mounted::on_change(core, change),
+                ToCore::Signal { is_interrupt } => shutdown::on_signal(core, is_interrupt),
+            }
+            core.end_unit();
+        }
+    }
+
+    fn serve_sockets(&mut self, core: &mut Core) {
+        let ready: Vec<Ready> = self.events.iter().map(Ready::of).collect();
+        self.events.clear();
+        for id in std::mem::take(&mut core.to_read) {
+            self.read_client(core, id, true);
+        }
+        if std::mem::take(&mut self.to_accept) {
+            self.accept_all(core);
+        }
+        for Ready { token, readable, writable, ends } in ready {
+            match token.0 {
+                0 => {}
+                at if LISTENERS.contains(&at) => self.accept_all(core),
+                at if REPLICATION_TOKENS.contains(&at) => {
+                    replication::on_ready(core, token, readable, writable);
+                    if ends {
+                        // Who asks behind the end of the link must not hear that it is up.
+                        replication::read_some(core);
+                    }
+                    core.end_unit();
+                }
+                at => {
+                    let place = at - CLIENT_TOKENS.min(at);
+                    let Some(id) = core.clients.at(place) else { continue };
+                    if writable {
+                        core.want_flush(id);
+                    }
+                    if readable {
+                        self.read_client(core, id, ends);
+                    }
+                }
+            }
+        }
+        replication::read_some(core);
+    }
+
+    /// Clients whose requests waited for something that has come.
+    fn resume_clients(&mut self, core: &mut Core) {
+        self.resume_paused(core);
+        for id in std::mem::take(&mut core.to_resume) {
+            socket::resume(core, id);
+        }
+    }
+
+    /// Who waits for the end of a pause or for a key on its way tries again; who must wait on is
+    /// put on the list again.
+    fn resume_paused(&mut self, core: &mut Core) {
+        if core.pauses.stops(core.now_ms).is_some() {
+            return;
+        }
+        for id in std::mem::take(&mut core.paused) {
+            if let Some(client) = core.clients.get_mut(id) {
+                client.paused = false;
+                core.to_resume.push(id);
+            }
+        }
+    }
+
+    fn end_turn(&mut self, core: &mut Core, watch: &mut Stopwatch) {
+        dispatch::serve_touched(core);
+        core.end_unit();
+        eviction::on_turn(core);
+        cron::give_back_memory(core, watch.elapsed());
+        core.store.copy_on(COPY_BYTES, core.now_ms);
+        defrag::on_turn(core);
+        shutdown::on_turn(core);
+        migration::on_turn(core, watch);
+        core.end_unit();
+        persistence::on_turn(core);
+        snapshot::on_turn(core, watch);
+        watch.passed("files");
+        replication::on_turn(core);
+        watch.passed("replication");
+        migration::on_effects(core, watch);
+        cluster::pass_on_published(core);
+        core.log.end_turn();
+        core.broadcast_changes();
+        persistence::held_output::end_turn(core);
+        // Who hears that a connection was ended finds it so.
+        self.drop_closed(core);
+        self.send_replies(core);
+        core.evict_clients();
+        self.drop_closed(core);
+    }
+
+    fn drop_closed(&mut self, core: &mut Core) {
+        for id in std::mem::take(&mut core.to_close) {
+            self.drop_client(core, id);
+        }
+    }
+
+    /// Replicas first: whoever hears that a write is done can be sure that it was sent to them,
+    /// also if this process ends or stands still in the midst of it.
+    fn send_replies(&mut self, core: &mut Core) {
+        let replicas: Vec<ClientId> =
+            core.replication.feed.online().map(|replica| replica.client).collect();
+        for id in replicas {
+            if core.clients.get(id).is_some_and(|client| client.flush_queued) {
+                self.flush_client(core, id);
+            }
+        }
+        for id in std::mem::take(&mut core.to_flush) {
+            let waits = core.clients.get(id).is_some_and(|client| client.flush_queued);
+            if waits && write_lease::lets_out(core, id) {
+                self.flush_client(core, id);
+            }
+        }
+    }
+
+    /// Before the process ends, replies that may leave do so.
+    fn last_words(&mut self, core: &mut Core) {
+        // The disk thread's last answers release replies.
+        self.read_mailbox(core);
+        write_lease::give_up(core);
+        let waiting: Vec<ClientId> = core.clients.iter().map(|client| client.id).collect();
+        for id in waiting {
+            if write_lease::lets_out(core, id) {
+                self.flush_client(core, id);
+            }
+        }
+    }
+}

@@ -1,0 +1,365 @@
+//! Listening and accepting.
+//!
+//! Not known here: what a client says, but for the one line with which it may be sent away.
+
+use std::io::{self, Write};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mio::net::{TcpListener, TcpStream};
+use mio::{Interest, Token};
+use socket2::{Domain, SockRef, TcpKeepalive, Type};
+
+use super::{CLIENT_TOKENS, EventLoop};
+use crate::config::{Config, Name};
+use crate::engine::clients::ClientKind;
+use crate::engine::clients::listeners::watch;
+use crate::engine::core::Core;
+use crate::net::resolver;
+use crate::net::transport::Socket;
+
+/// Connections that one turn accepts, so that a flood does not stop those who are here.
+const ACCEPTS_MAX: usize = 1000;
+
+/// A port that cannot be listened on.
+#[derive(Debug, thiserror::Error)]
+#[error("Could not create server TCP listening socket {address}: bind: {source}")]
+pub struct ListenError {
+    address: String,
+    source: io::Error,
+}
+
+impl ListenError {
+    fn no_address(word: &str, why: &str) -> Self {
+        let source = io::Error::other(format!("it is no address: {why}"));
+        ListenError { address: word.to_owned(), source }
+    }
+}
+
+/// The addresses of `bind`: an address, whether it is optional. None: nobody comes by TCP.
+fn bind_addresses(
+    config: &Config,
+    resolve: Resolve<'_>,
+) -> Result<Vec<(IpAddr, bool)>, ListenError> {
+    let mut all = Vec::new();
+    for word in config.text(Name::Bind).split_whitespace() {
+        let optional = word.starts_with('-');
+        let word = word.trim_start_matches('-');
+        let address = match word {
+            "*" => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            "::*" => Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
+            word => word.parse().or_else(|_| resolve(word)),
+        };
+        match address {
+            Ok(address) => all.push((address, optional)),
+            Err(_) if optional => {}
+            Err(why) => return Err(ListenError::no_address(word, &why)),
+        }
+    }
+    Ok(all)
+}
+
+/// Finds the address of a host name.
+type Resolve<'a> = &'a dyn Fn(&str) -> Result<IpAddr, String>;
+
+/// Opens the sockets that the configuration names, for the client port.
+pub fn listen(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+    listen_at(config, config.int(Name::Port) as u16)
+}
+
+/// Opens the sockets of `tls-port`.
+pub fn listen_secured(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+    listen_at(config, config.int(Name::TlsPort) as u16)
+}
+
+/// Opens the sockets of `external-port`, which speak TLS where there is a `tls-port`.
+pub fn listen_external(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+    listen_at(config, config.int(Name::ExternalPort) as u16)
+}
+
+/// Opens sockets at the addresses of `bind`, for any port; none for port 0.
+pub fn listen_at(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenError> {
+    let mut listeners = Vec::new();
+    for one in wanted_at(config, port, false, &resolver::first_address)? {
+        listeners.extend(one.open(config)?.map(|(listener, _)| listener));
+    }
+    Ok(listeners)
+}
+
+/// An address to listen on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Wanted {
+    pub(crate) address: SocketAddr,
+    /// The machine may lack it.
+    pub(crate) optional: bool,
+    /// Clients speak TLS there.
+    pub(crate) secured: bool,
+}
+
+impl Wanted {
+    /// Listens there; none where that may be.
+    pub(crate) fn open(self, config: &Config) -> Result<Option<(TcpListener, bool)>, ListenError> {
+        let backlog = config.int(Name::TcpBacklog).max(1) as i32;
+        match listen_on(self.address, backlog) {
+            Ok(listener) => Ok(Some((listener, self.secured))),
+            Err(error) if self.optional && is_missing(&error) => Ok(None),
+            Err(source) => {
+                let address = format!("{}:{}", self.address.ip(), self.address.port());
+                Err(ListenError { address, source })
+            }
+        }
+    }
+}
+
+fn wanted_at(
+    config: &Config,
+    port: u16,
+    secured: bool,
+    resolve: Resolve<'_>,
+) -> Result<Vec<Wanted>, ListenError> {
+    let addresses = if port == 0 { Vec::new() } else { bind_addresses(config, resolve)? };
+    let at_port = |(ip, optional)| Wanted { address: SocketAddr::new(ip, port), optional, secured };
+    Ok(addresses.into_iter().map(at_port).collect())
+}
+
+/// Every address where clients are to be served.
+pub(crate) fn wanted(config: &Config, resolve: Resolve<'_>) -> Result<Vec<Wanted>, ListenError> {
+    let port = |name| config.int(name) as u16;
+    let mut all = wanted_at(config, port(Name::Port), false, resolve)?;
+    all.extend(wanted_at(config, port(Name::TlsPort), true, resolve)?);
+    all.extend(wanted_at(config, port(Name::ExternalPort), port(Name::TlsPort) != 0, resolve)?);
+    Ok(all)
+}
+
+/// The machine has no such address or protocol.
+fn is_missing(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let missing = [Errno::ADDRNOTAVAIL, Errno::AFNOSUPPORT, Errno::PROTONOSUPPORT];
+    Errno::from_io_error(error).is_some_and(|errno| missing.contains(&errno))
+}
+
+fn listen_on(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+    let domain = if address.is_ipv4() { Domain::IPV4 } else { Domain::IPV6 };
+    let socket = socket2::Socket::new(domain, Type::STREAM, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(backlog)?;
+    Ok(TcpListener::from_std(socket.into()))
+}
+
+impl EventLoop {
+    /// Takes listeners; connections are accepted from the next turn on. `secured`: by TLS.
+    pub fn serve(
+        &mut self,
+        core: &mut Core,
+        listeners: Vec<TcpListener>,
+        secured: bool,
+    ) -> io::Result<()> {
+        for listener in listeners {
+            watch(core, listener, secured)?;
+        }
+        self.to_accept = true;
+        Ok(())
+    }
+
+    /// Accepts nobody any more.
+    pub fn stop_listening(&mut self, core: &mut Core) {
+        if let Some(mut socket) = core.unix_socket.take()
+            && let Err(error) = core.registry.deregister(&mut socket.listener)
+        {
+            tracing::debug!("failed to stop listening: {error}");
+        }
+        for (mut listener, _) in std::mem::take(&mut core.listeners) {
+            if let Err(error) = core.registry.deregister(&mut listener) {
+                tracing::debug!("failed to stop listening: {error}");
+            }
+        }
+    }
+
+    /// Takes in a connection that was made elsewhere: a test's or a fuzz target's.
+    pub fn take_in(&mut self, core: &mut Core, socket: mio::net::UnixStream) {
+        let name = "made elsewhere:0";
+        welcome(core, Socket::Local(socket), &From::Here(name.to_owned()), name.to_owned());
+    }
+
+    pub(super) fn accept_all(&mut self, core: &mut Core) {
+        self.to_accept |= accept_some(core);
+    }
+}
+
+/// Accepts who has come, up to a number for one turn; true when there may be more.
+pub(super) fn accept_some(core: &mut Core) -> bool {
+    let mut accepted = Vec::new();
+    let mut more = false;
+    for (listener, secured) in &core.listeners {
+        loop {
+            if accepted.len() >= ACCEPTS_MAX {
+                more = true;
+                break;
+            }
+            match listener.accept() {
+                Ok((socket, address)) => accepted.push((socket, address, *secured)),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => {
+                    // Out of file descriptors, mostly: the connections stay in the kernel's
+                    // queue, and the tick looks again.
+                    tracing::warn!("Accepting client connection: {error}");
+                    break;
+                }
+            }
+        }
+    }
+    for (socket, address, secured) in accepted {
+        if let Some(socket) = secure(core, socket, secured) {
+            let local = socket.local_addr().ok();
+            let external_port = core.config.int(Name::ExternalPort);
+            let is_external = local.is_some_and(|at| i64::from(at.port()) == external_port);
+            let local = local.map(|at| at.to_string()).unwrap_or_default();
+            welcome(core, socket, &From::Network { address, is_external }, local);
+        }
+    }
+    more | accept_local(core)
+}
+
+/// Accepts who has come by the socket in the file system.
+fn accept_local(core: &mut Core) -> bool {
+    let mut accepted = Vec::new();
+    let Some(unix) = &core.unix_socket else { return false };
+    let path = format!("{}:0", unix.path.display());
+    while accepted.len() < ACCEPTS_MAX {
+        match unix.listener.accept() {
+            Ok((socket, _)) => accepted.push(socket),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+            Err(error) => {
+                tracing::warn!("Accepting client connection: {error}");
+                break;
+            }
+        }
+    }
+    let more = accepted.len() >= ACCEPTS_MAX;
+    for socket in accepted {
+        welcome(core, Socket::Local(socket), &From::Here(path.clone()), path.clone());
+    }
+    more
+}
+
+/// Where a client comes from.
+enum From {
+    /// By TCP.
+    Network {
+        /// From there.
+        address: SocketAddr,
+        /// To `external-port`.
+        is_external: bool,
+    },
+    /// By the socket in the file system, which has this name.
+    Here(String),
+}
+
+impl From {
+    fn is_loopback(&self) -> bool {
+        let Self::Network { address, .. } = self else { return true };
+        match address.ip() {
+            IpAddr::V4(ip) => ip.is_loopback(),
+            IpAddr::V6(ip) => {
+                ip.is_loopback() || ip.to_ipv4_mapped().is_some_and(|v4| v4.is_loopback())
+            }
+        }
+    }
+
+    fn name(&self) -> String {
+        match self {
+            Self::Network { address, .. } => address.to_string(),
+            Self::Here(path) => path.clone(),
+        }
+    }
+}
+
+/// Sends a client away with one line.
+fn send_away(mut socket: Socket, line: &str) {
+    if matches!(socket, Socket::Secured(_)) {
+        // A secured client has not even said hello; it sees the connection end.
+        return;
+    }
+    // One short line into an empty socket buffer; if it does not fit, it is not worth waiting for.
+    if let Err(error) = socket.write_all(line.as_bytes()) {
+        tracing::debug!("failed to tell a client why it is sent away: {error}");
+    }
+}
+
+/// A connection as its port speaks; none when it cannot be secured.
+fn secure(core: &Core, socket: TcpStream, secured: bool) -> Option<Socket> {
+    set_options(&core.config, &socket);
+    if !secured {
+        return Some(Socket::Plain(socket));
+    }
+    let contexts = core.shared.tls.contexts()?;
+    match Socket::accepted(socket, Arc::clone(&contexts.server)) {
+        Ok(socket) => Some(socket),
+        Err(error) => {
+            tracing::warn!("failed to begin a TLS session: {error}");
+            None
+        }
+    }
+}
+
+fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
+    let stats = &core.shared.stats;
+    stats.connections.add(1);
+    if core.clients.len() >= core.config.size(Name::Maxclients) {
+        stats.rejected_connections.add(1);
+        send_away(socket, "-ERR max number of clients reached\r\n");
+        return;
+    }
+    let open = core.acl.is_open();
+    if open && !from.is_loopback() && core.config.yes(Name::ProtectedMode) {
+        stats.rejected_connections.add(1);
+        send_away(
+            socket,
+            "-DENIED This node runs in protected mode: without a password (`requirepass`) it \
+             serves the loopback interface only. Set a password, or turn `protected-mode` off if \
+             the network is closed.\r\n",
+        );
+        return;
+    }
+    let now_ms = core.now_ms;
+    let id = core.clients.add(ClientKind::Normal, None, now_ms);
+    let token = Token(CLIENT_TOKENS + id.place);
+    let interest = Interest::READABLE | Interest::WRITABLE;
+    if let Err(error) = core.registry.register(&mut socket, token, interest) {
+        tracing::warn!("failed to watch a client's socket: {error}");
+        core.clients.remove(id);
+        return;
+    }
+    core.clients.attach(id, socket);
+    if let Some(client) = core.clients.get_mut(id) {
+        client.address = from.name();
+        client.local_address = local;
+        client.is_external = matches!(from, From::Network { is_external: true, .. });
+        client.user = std::sync::Arc::clone(core.acl.default_user());
+        client.authenticated = open;
+    }
+}
+
+fn set_options(config: &Config, socket: &TcpStream) {
+    let keepalive_s = config.int(Name::TcpKeepalive);
+    let set = || {
+        socket.set_nodelay(true)?;
+        if keepalive_s > 0 {
+            let seconds = Duration::from_secs(keepalive_s as u64);
+            let third = Duration::from_secs((keepalive_s as u64 / 3).max(1));
+            let keepalive = TcpKeepalive::new().with_time(seconds).with_interval(third);
+            SockRef::from(socket).set_tcp_keepalive(&keepalive.with_retries(3))?;
+        }
+        io::Result::Ok(())
+    };
+    if let Err(error) = set() {
+        tracing::debug!("failed to set a client's socket options: {error}");
+    }
+}

@@ -1,0 +1,99 @@
+//! The look at other clients while a script has taken too long.
+//!
+//! A script holds the core's one thread. Once it has run for `busy-reply-threshold` milliseconds,
+//! its session comes by here now and then: who has come is let in, and what has been sent is read
+//! and answered, mostly with BUSY, so that everybody learns what goes on and somebody can end it.
+//! The poll is not asked: its events wait for the next turn, and reading an empty socket costs
+//! little.
+//!
+//! What belongs to the script (its effects, its slot, who is being served) is set aside meanwhile.
+//! Time stands still for the script: a key whose time has come is hidden from others, and not
+//! removed before the script has ended, nor logged before what the script has done so far.
+//! Replicas, files and the mailbox wait for the end of the turn, as for every command, and so do
+//! replies to what was written in this turn before the script: no replica has it yet. Not known
+//! here: which commands are let through (see `execute`).
+
+use std::mem::take;
+
+use holdfast_store::ExpiryRule;
+
+use super::{accept, socket};
+use crate::base::clock;
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::write_lease;
+use crate::engine::persistence::held_output;
+use crate::engine::replication::feed;
+
+/// Bytes that one read asks for.
+const READ_BYTES: usize = 16 * 1024;
+
+/// Looks once. `running` is the client whose script runs.
+pub(crate) fn look(core: &mut Core, running: ClientId) {
+    let (unit, slot) = (take(&mut core.unit), core.current_slot.take());
+    let (executing, pushed) = (core.executing.take(), take(&mut core.pushed_to_executing));
+    let now_ms = core.now_ms;
+    core.now_ms = clock::unix_ms() as i64;
+    let rule = core.store.expiry_rule();
+    core.store.set_expiry_rule(ExpiryRule::Hide);
+    let early = take(&mut core.to_flush);
+    held_output::set_busy(core, true);
+    accept::accept_some(core);
+    let mut scratch = vec![0; READ_BYTES];
+    let ids: Vec<ClientId> = core
+        .clients
+        .iter()
+        .filter(|client| client.id != running && !client.is_waiting())
+        .filter(|client| !client.close_now && !client.close_after_reply)
+        .map(|client| client.id)
+        .collect();
+    for id in ids {
+        socket::read_beside_script(core, id, &mut scratch);
+    }
+    // Replicas that have gone are not counted until the script ends.
+    for id in core.to_close.clone() {
+        feed::on_client_closed(core, id);
+    }
+    let mut answered = take(&mut core.to_flush);
+    if write_lease::is_writing_turn(core) {
+        core.to_flush = early;
+    } else {
+        answered.extend(early);
+    }
+    for id in answered {
+        if write_lease::lets_out(core, id) {
+            socket::flush(core, id);
+        }
+    }
+    held_output::set_busy(core, false);
+    core.store.set_expiry_rule(rule);
+    core.now_ms = now_ms;
+    core.unit = unit;
+    core.current_slot = slot;
+    core.executing = executing;
+    core.pushed_to_executing = pushed;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::effect_log::EntryKind;
+    use crate::engine::core::tests::{connect, core};
+
+    /// The story: a write stood in one turn with a script that ran for a minute. After five seconds
+    /// its client heard OK, and no replica had the write before the script ended.
+    #[test]
+    fn who_wrote_in_the_turn_of_a_long_script_hears_so_when_replicas_have_it() {
+        let mut core = core();
+        let (running, _first) = connect(&mut core);
+        let (writer, _second) = connect(&mut core);
+        core.turn_began_at = core.log.end();
+        core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
+        core.push(writer, b"+OK\r\n");
+        for _ in 0..2 {
+            look(&mut core, running);
+            assert_eq!(core.clients.get(writer).unwrap().output.len(), 5);
+            assert_eq!(core.to_flush, [writer]);
+        }
+    }
+}

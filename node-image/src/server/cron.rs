@@ -1,0 +1,187 @@
+//! What is due a few times a second.
+//!
+//! Keys whose time is over, memory to give back in steps, clients that have been silent too long,
+//! numbers for other threads, and the ticks of the other owners. Not known here: what they do.
+
+use std::time::{Duration, Instant};
+
+use super::EventLoop;
+use super::socket::check_output_size;
+use crate::config::Name;
+use crate::engine::acl::mounted;
+use crate::engine::clients::memory::tidy_some;
+use crate::engine::clients::{self, ClientId};
+use crate::engine::core::Core;
+use crate::engine::keyspace::{defrag, eviction};
+use crate::engine::persistence::{self, snapshot};
+use crate::engine::stats::command_stats::Totals;
+use crate::engine::stats::latency::Event;
+use crate::engine::{config_reload, dispatch, migration, replication};
+use crate::net::transport;
+
+/// Steps of the expiry cycle between two looks at the watch.
+const EXPIRE_STEPS: usize = 1000;
+/// Steps of giving memory back between two looks at the watch.
+const RECLAIM_STEPS: usize = 200;
+/// The least and the most of a turn that is spent on it.
+const RECLAIM_MIN: Duration = Duration::from_micros(100);
+const RECLAIM_MAX: Duration = Duration::from_millis(1);
+/// Milliseconds between two looks at sizes, however often the clock ticks.
+const LOOK_MS: i64 = 100;
+/// How long a client may take to authenticate.
+const UNAUTHENTICATED_MS_MAX: i64 = 10_000;
+
+impl EventLoop {
+    pub(super) fn tick(&mut self, core: &mut Core) {
+        let hz = core.config.int(Name::Hz).clamp(1, 500);
+        self.next_tick_ms = core.now_ms + 1000 / hz;
+        self.ticks += 1;
+        if core.cron_paused {
+            return;
+        }
+        core.choose_expiry_rule();
+        expire_keys(core, hz);
+        if self.ticks.is_multiple_of(u64::try_from(hz).unwrap_or(10)) {
+            cut_silent_clients(core);
+            self.to_accept = true;
+        }
+        core.bound_tracking_table();
+        if core.now_ms >= self.next_look_ms {
+            self.next_look_ms = core.now_ms + LOOK_MS;
+            publish(core);
+            tidy_some(core, &mut self.next_tidied);
+        }
+        eviction::cron(core);
+        defrag::cron(core);
+        mounted::cron(core);
+        config_reload::cron(core);
+        persistence::cron(core);
+        replication::cron(core);
+        migration::cron(core);
+        core.end_unit();
+    }
+}
+
+/// Spends at most a part of the time to the next tick on keys whose time is over.
+fn expire_keys(core: &mut Core, hz: i64) {
+    // What expires is an old value that a snapshot may still need.
+    if !core.expires_by_itself || snapshot::is_crowded(core) {
+        return;
+    }
+    let effort = core.config.int(Name::ActiveExpireEffort);
+    let share = Duration::from_micros(
+        u64::try_from(1_000_000 / hz * (8 + 2 * effort) / 100).unwrap_or(10_000),
+    );
+    let began = Instant::now();
+    let mut more = true;
+    while more && began.elapsed() < share {
+        more = core.store.expire_cycle(core.now_ms, EXPIRE_STEPS).more;
+    }
+    let took = began.elapsed();
+    core.shared.stats.expire_cycles_us.add(u64::try_from(took.as_micros()).unwrap_or(0));
+    core.shared.stats.expire_cycles_cut.add(u64::from(more));
+    core.latency.note(Event::ExpireCycle, core.now_ms, took);
+    core.end_unit();
+}
+
+/// Frees some of what was removed. A turn that had much to do may spend a part more on it; one
+/// without work spends little at a time, since the next follows at once.
+pub(super) fn give_back_memory(core: &mut Core, turn_took: Duration) {
+    if !core.store.has_buried() {
+        return;
+    }
+    let began = Instant::now();
+    let share = (turn_took / 4).clamp(RECLAIM_MIN, RECLAIM_MAX);
+    while core.store.reclaim(RECLAIM_STEPS) && began.elapsed() < share {}
+    core.latency.note(Event::LazyFree, core.now_ms, began.elapsed());
+}
+
+fn cut_silent_clients(core: &mut Core) {
+    let timeout_ms = core.config.int(Name::Timeout) * 1000;
+    let now_ms = core.now_ms;
+    let silent = |c: &clients::Client| {
+        let normal = c.kind == clients::ClientKind::Normal;
+        let idle = timeout_ms > 0
+            && !c.is_waiting()
+            && !core.monitors.contains(&c.id)
+            && c.subscriptions.is_empty()
+            && now_ms - c.active_ms > timeout_ms;
+        // Where nobody has to log in, a TLS session that does not begin is a stranger, too.
+        let opening = c.socket.as_ref().is_some_and(transport::Socket::is_opening);
+        let stranger = (opening || !dispatch::is_admitted(core, c))
+            && now_ms - c.stranger_since_ms > UNAUTHENTICATED_MS_MAX;
+        normal && (idle || stranger)
+    };
+    let gone: Vec<ClientId> = core.clients.iter().filter(|c| silent(c)).map(|c| c.id).collect();
+    for id in gone {
+        core.close(id);
+    }
+    let waiting: Vec<ClientId> =
+        core.clients.iter().filter(|c| !c.output.is_empty()).map(|c| c.id).collect();
+    for id in waiting {
+        check_output_size(core, id);
+    }
+}
+
+/// Numbers for other threads.
+fn publish(core: &mut Core) {
+    let stats = &core.shared.stats;
+    let databases = core.store.config().databases;
+    let keys: usize = (0..databases).map(|db| core.store.len(db)).sum();
+    stats.keys.set(keys as i64);
+    stats.clients.set(core.clients.len() as i64);
+    stats.blocked_clients.set(dispatch::count_waiting(core) as i64);
+    stats.offset.set(core.log.end() as i64);
+    let totals = Totals {
+        commands: stats.commands.get(),
+        input_bytes: stats.net_input_bytes.get() + stats.repl_input_bytes.get(),
+        output_bytes: stats.net_output_bytes.get(),
+        repl_input_bytes: stats.repl_input_bytes.get(),
+        repl_output_bytes: stats.repl_output_bytes.get(),
+    };
+    core.observed.rates.look(core.now_ms, totals);
+    core.log.trim();
+    core.unit.trim();
+    core.measure_memory();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::core::tests::{connect, core, say, set};
+
+    /// Whether the client is cut when so much time has gone by.
+    fn is_cut_after(core: &mut Core, id: ClientId, ms: i64) -> bool {
+        core.now_ms += ms;
+        cut_silent_clients(core);
+        core.clients.get(id).is_none_or(|client| client.close_now)
+    }
+
+    /// The time was counted from when it had come: who said RESET after that was cut at once.
+    #[test]
+    fn who_says_reset_has_the_time_of_a_new_connection_to_say_who_it_is() {
+        let mut core = core();
+        set(&mut core, "requirepass", "pw");
+        let (id, _other) = connect(&mut core);
+        say(&mut core, id, &["AUTH", "pw"]);
+        assert!(!is_cut_after(&mut core, id, 60_000));
+        say(&mut core, id, &["RESET"]);
+        assert!(!is_cut_after(&mut core, id, 9_000));
+        say(&mut core, id, &["AUTH", "pw"]);
+        assert!(!is_cut_after(&mut core, id, 60_000));
+        say(&mut core, id, &["RESET"]);
+        assert!(is_cut_after(&mut core, id, 11_000));
+    }
+
+    #[test]
+    fn nobody_is_cut_for_a_password_that_is_not_asked_for_any_more_or_only_since_now() {
+        let mut core = core();
+        set(&mut core, "requirepass", "pw");
+        let (id, _other) = connect(&mut core);
+        set(&mut core, "requirepass", "");
+        assert!(!is_cut_after(&mut core, id, 60_000));
+        set(&mut core, "requirepass", "new");
+        assert!(!is_cut_after(&mut core, id, 9_000));
+        assert!(is_cut_after(&mut core, id, 2_000));
+    }
+}

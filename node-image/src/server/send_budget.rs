@@ -1,0 +1,61 @@
+//! How much of a snapshot, or of a backlog, goes to a replica in one turn.
+//!
+//! A socket takes megabytes at once, and the kernel milliseconds to copy them, in which no client
+//! is served. Replicas that are online get no ration: a write leaves for them before its reply.
+//! Not known here: what the bytes say.
+
+use std::io::{self, Write};
+
+use crate::engine::clients::{ClientId, ClientKind};
+use crate::engine::core::Core;
+
+const LEAST_BYTES: usize = 128 << 10;
+/// And so many times what the turn wrote, so that the replica catches up.
+const FASTER_TIMES: usize = 4;
+
+/// The bytes that this client may get in this turn; none for no bound.
+pub(super) fn of(core: &Core, id: ClientId) -> Option<usize> {
+    let is_behind = core.clients.get(id)?.kind == ClientKind::Replica
+        && core.replication.feed.online().all(|replica| replica.client != id);
+    let written = || core.log.end().saturating_sub(core.turn_began_at) as usize;
+    is_behind.then(|| written().saturating_mul(FASTER_TIMES).saturating_add(LEAST_BYTES))
+}
+
+/// A socket that seems full when no bytes are left.
+pub(super) struct Rationed<'a, W> {
+    pub socket: &'a mut W,
+    pub left: usize,
+}
+
+impl<W: Write> Write for Rationed<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.left == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let written = self.socket.write(bytes.get(..self.left).unwrap_or(bytes))?;
+        self.left -= written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.socket.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::clients::output::Output;
+
+    #[test]
+    fn large_pieces_leave_a_ration_at_a_time_and_in_order() {
+        let (mut output, mut socket) = (Output::default(), Vec::new());
+        let pieces = [vec![1; 70_000], vec![2; 180_000]];
+        pieces.iter().for_each(|piece| output.push_owned(piece.clone(), 0));
+        let turns = [(); 3].map(|()| {
+            output.write_to(&mut Rationed { socket: &mut socket, left: 100_000 }, 0).unwrap()
+        });
+        assert_eq!(turns, [100_000, 100_000, 50_000]);
+        assert!(socket == pieces.concat());
+    }
+}

@@ -1,0 +1,464 @@
+//! Reading from, writing to and closing one client's socket.
+//!
+//! Not known here: what the bytes say.
+
+use std::io::{self, Read};
+
+use super::EventLoop;
+use super::send_budget::{self, Rationed};
+use crate::config::Name;
+use crate::engine::acl::certificate;
+use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::core::Core;
+use crate::engine::dispatch::{self, write_lease};
+use crate::engine::persistence::held_output;
+use crate::engine::{migration, replication};
+
+/// Reads of one client in one turn.
+const READS_MAX: usize = 16;
+
+/// Bytes that a client may send before it is authenticated.
+const UNAUTHENTICATED_BYTES_MAX: usize = 16 * 1024;
+
+enum Drained {
+    /// The socket is empty.
+    Yes,
+    /// There may be more.
+    No,
+    /// There may be more, which is left there: so much has come already that is not understood.
+    Full,
+    /// The other side sends nothing more; what it has sent is to be answered.
+    Ended,
+    /// The connection broke.
+    Broken,
+}
+
+impl EventLoop {
+    /// Reads what has come and runs the requests in it. `ends` when the other side is known to send
+    /// nothing more: its end is then behind the bytes, and no other event will tell of it.
+    pub(super) fn read_client(&mut self, core: &mut Core, id: ClientId, ends: bool) {
+        if defers_read(core, id) {
+            return;
+        }
+        let Some((read, drained)) = take_what_came(core, id, &mut self.scratch, ends) else {
+            return;
+        };
+        // What has come may be too much already, before it is understood.
+        core.count_client(id);
+        core.evict_clients();
+        run_what_came(core, id, read, &drained);
+        check_input_size(core, id);
+        // Who is cut for its own limit must not make others go.
+        check_output_size(core, id);
+        core.count_client(id);
+        core.evict_clients();
+    }
+
+    /// Writes what may leave.
+    pub(super) fn flush_client(&mut self, core: &mut Core, id: ClientId) {
+        flush(core, id);
+    }
+
+    /// Forgets a client everywhere.
+    pub(super) fn drop_client(&mut self, core: &mut Core, id: ClientId) {
+        dispatch::forget(core, id);
+        core.unsubscribe_all(id);
+        core.stop_tracking(id);
+        core.stop_monitoring(id);
+        core.forget_answers(id);
+        replication::on_client_closed(core, id);
+        migration::on_client_closed(core, id);
+        let Some(mut client) = core.clients.remove(id) else { return };
+        core.watched.remove(id, &client.watching);
+        if let Some(socket) = client.socket.as_mut() {
+            socket.say_goodbye();
+            if let Err(error) = core.registry.deregister(socket) {
+                tracing::debug!("failed to stop watching a client's socket: {error}");
+            }
+        }
+    }
+}
+
+/// Writes what may leave.
+pub(super) fn flush(core: &mut Core, id: ClientId) {
+    // What is over the limit is not sent, even if the kernel would take it.
+    check_output_size(core, id);
+    let released = core.released_turn();
+    let is_writing_turn = write_lease::is_writing_turn(core);
+    let keeps_buffers = core.memory.keeps_reply_buffers;
+    let ration = send_budget::of(core, id);
+    let Some(client) = core.clients.get_mut(id) else { return };
+    client.flush_queued = false;
+    if client.close_now {
+        return;
+    }
+    let Some(socket) = client.socket.as_mut() else {
+        client.output.clear();
+        return;
+    };
+    let written = match ration {
+        Some(left) => client.output.write_to(&mut Rationed { socket, left }, released),
+        None => client.output.write_to(socket, released),
+    };
+    match written {
+        Ok(written) => {
+            if ration == Some(written) {
+                // The socket has room, and will not say so.
+                client.flush_queued = true;
+                core.to_flush.push(id);
+            }
+            if !keeps_buffers {
+                client.output.give_back();
+            }
+            client.written_bytes += written as u64;
+            // What is left of it leaves in a later turn.
+            client.speaks_of_writes |= is_writing_turn && client.kind == ClientKind::Normal;
+            client.speaks_of_writes &= !client.output.is_empty();
+            core.shared.stats.net_output_bytes.add(written as u64);
+            if client.kind == ClientKind::Replica {
+                core.shared.stats.repl_output_bytes.add(written as u64);
+            }
+            core.shared.stats.writes.add(u64::from(written > 0));
+        }
+        Err(error) => {
+            tracing::debug!("failed to write to client {}: {error}", client.address);
+            core.close(id);
+            return;
+        }
+    }
+    if let Err(error) = socket.push() {
+        tracing::debug!("failed to write to client {}: {error}", client.address);
+        core.close(id);
+        return;
+    }
+    if client.close_after_reply && client.output.is_empty() && !socket.holds_back() {
+        core.close(id);
+        return;
+    }
+    held_output::on_flushed(core, id);
+    check_output_size(core, id);
+    dispatch::let_go_on(core, id);
+    core.count_client(id);
+}
+
+/// Reads what has come and runs what may run while a script has taken too long.
+pub(super) fn read_beside_script(core: &mut Core, id: ClientId, scratch: &mut [u8]) {
+    let Some((read, drained)) = take_what_came(core, id, scratch, false) else { return };
+    run_what_came(core, id, read, &drained);
+    check_input_size(core, id);
+}
+
+/// Runs what a client has sent, now that it may wait for nothing any more. What was left in its
+/// socket for want of room is read in the next turn.
+pub(super) fn resume(core: &mut Core, id: ClientId) {
+    if let Some(client) = core.clients.get_mut(id)
+        && std::mem::take(&mut client.left_unread)
+    {
+        core.to_read.insert(id);
+    }
+    dispatch::go_on(core, id);
+    check_input_size(core, id);
+    core.count_client(id);
+}
+
+/// A deep pipeline stays in the socket while requests that were read earlier can still run;
+/// [`resume`] queues the read again. A client that is blocked, paused or does not read its replies
+/// has no such requests, so it can always finish sending.
+fn defers_read(core: &mut Core, id: ClientId) -> bool {
+    let Some(client) = core.clients.get_mut(id) else { return false };
+    let defers = client.has_backlog && client.kind == ClientKind::Normal;
+    client.left_unread |= defers;
+    defers
+}
+
+/// Takes what has come out of the socket: how many bytes that were, and whether there is more. Who
+/// shows a certificate is known from then on.
+fn take_what_came(
+    core: &mut Core,
+    id: ClientId,
+    scratch: &mut [u8],
+    ends: bool,
+) -> Option<(u64, Drained)> {
+    let bytes_max = input_bytes_max(core, core.clients.get(id)?);
+    let client = core.clients.get_mut(id).filter(|client| !client.close_now)?;
+    let before = client.read_bytes;
+    // One byte more shows that it is too much.
+    let drained = read_all(client, scratch, ends, bytes_max.saturating_add(1));
+    let (read, secured) = (client.read_bytes - before, client.is_secured());
+    core.shared.stats.net_input_bytes.add(read);
+    core.shared.stats.reads.add(1);
+    if secured {
+        certificate::greet(core, id);
+    }
+    Some((read, drained))
+}
+
+/// Runs what has been read, and sees to what is left. Of an end it is told once: the client's last
+/// requests may take many turns, since its replies wait like those of any other.
+fn run_what_came(core: &mut Core, id: ClientId, read: u64, drained: &Drained) {
+    let mut has_ended = false;
+    if let (Drained::Ended, Some(client)) = (drained, core.clients.get_mut(id)) {
+        has_ended = !std::mem::replace(&mut client.half_closed, true);
+    }
+    if read > 0 || has_ended {
+        dispatch::go_on(core, id);
+    }
+    match drained {
+        Drained::Yes | Drained::Ended => {}
+        // A TLS session may hold the rest, and no event would tell of it.
+        Drained::No => {
+            core.to_read.insert(id);
+        }
+        Drained::Full => {
+            let Some(client) = core.clients.get(id) else { return };
+            if waiting_bytes(client) <= input_bytes_max(core, client) {
+                core.to_read.insert(id);
+            } else if let Some(client) = core.clients.get_mut(id) {
+                // Each turn would look in vain before it goes on, see `resume`.
+                client.left_unread = true;
+            }
+        }
+        Drained::Broken => core.close(id),
+    }
+}
+
+/// Reads until the socket is empty, or `bytes_max` wait to be understood.
+fn read_all(client: &mut Client, scratch: &mut [u8], ends: bool, bytes_max: usize) -> Drained {
+    for _ in 0..READS_MAX {
+        // What comes after the last request is not kept.
+        let is_kept = !client.close_after_reply;
+        let room = bytes_max.saturating_sub(waiting_bytes(client));
+        if is_kept && room == 0 {
+            return Drained::Full;
+        }
+        let Some(socket) = client.socket.as_mut() else { return Drained::Broken };
+        let room = if is_kept { room.min(scratch.len()) } else { scratch.len() };
+        let scratch = scratch.get_mut(..room).unwrap_or_default();
+        match socket.read(scratch) {
+            Ok(0) => return Drained::Ended,
+            Ok(count) => {
+                client.read_bytes += count as u64;
+                if !is_kept {
+                    continue;
+                }
+                let is_drained = socket.is_drained_by(count, scratch.len());
+                client.make_input_room(count);
+                client.input.extend_from_slice(scratch.get(..count).unwrap_or_default());
+                client.input_peak = client.input_peak.max(client.input.len());
+                if is_drained && !ends {
+                    return Drained::Yes;
+                }
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Drained::Yes,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => {
+                tracing::debug!("failed to read from client {}: {error}", client.address);
+                return Drained::Broken;
+            }
+        }
+    }
+    Drained::No
+}
+
+/// Bytes that have come and are not yet understood.
+fn waiting_bytes(client: &Client) -> usize {
+    client.input.len() - client.input_start
+}
+
+/// How many of them there may be.
+fn input_bytes_max(core: &Core, client: &Client) -> usize {
+    let limit = core.config.size(Name::ClientQueryBufferLimit);
+    if dispatch::is_admitted(core, client) { limit } else { UNAUTHENTICATED_BYTES_MAX.min(limit) }
+}
+
+/// Cuts who has sent too much, and frees that now: with many of them in one turn it would add up.
+fn check_input_size(core: &mut Core, id: ClientId) {
+    let Some(client) = core.clients.get(id) else { return };
+    let waiting = waiting_bytes(client);
+    let (queued, limit) = (client.multi_bytes(), core.config.size(Name::ClientQueryBufferLimit));
+    // An unauthenticated client may have sent a whole pipeline behind its AUTH; only a request
+    // that is not complete within the limit is too much.
+    let is_too_long = waiting > input_bytes_max(core, client) && !client.is_waiting();
+    // The commands of an open transaction are input that has not run yet.
+    if (is_too_long || waiting + queued > limit) && !client.close_now && !client.kind.is_own() {
+        tracing::warn!(
+            "Closing client that reached max query buffer length: addr={} qbuf={waiting} \
+             multi-mem={queued}",
+            client.address
+        );
+        core.shared.stats.query_buffer_disconnections.add(1);
+        core.cut(id);
+    }
+}
+
+/// Cuts clients that do not read their replies.
+pub(crate) fn check_output_size(core: &mut Core, id: ClientId) {
+    let now_ms = core.now_ms;
+    let is_open = core.acl.is_open();
+    let Some(client) = core.clients.get_mut(id) else { return };
+    if client.close_now || client.kind.is_own() {
+        return;
+    }
+    let waiting = client.output.len();
+    if waiting == 0 {
+        client.soft_limit_since_ms = None;
+        return;
+    }
+    let (hard, soft, seconds) = if client.authenticated || is_open {
+        core.config.output_limit(client.output_class())
+    } else {
+        (UNAUTHENTICATED_BYTES_MAX + client.owed_bytes, 0, 0)
+    };
+    let over_soft = soft > 0 && waiting > soft;
+    let since = match (over_soft, client.soft_limit_since_ms) {
+        (false, _) => None,
+        (true, None) => Some(now_ms),
+        (true, since) => since,
+    };
+    client.soft_limit_since_ms = since;
+    let too_long = since.is_some_and(|since| now_ms - since > seconds as i64 * 1000);
+    if (hard > 0 && waiting > hard) || too_long {
+        core.cut_for_output(id, waiting);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use holdfast_cluster::{Lease, Millis};
+    use holdfast_wire::resp::request;
+
+    use super::*;
+    use crate::base::effect_log::EntryKind;
+    use crate::engine::clients::pause::Stops;
+    use crate::engine::core::tests::{NOW_MS, connect, core, say, set};
+
+    #[test]
+    fn what_a_look_beside_a_script_leaves_in_a_socket_is_read_in_the_next_turn() {
+        let mut core = core();
+        let (id, mut other) = connect(&mut core);
+        let mut scratch = [0; 8];
+        other.write_all(&[b'\n'; 8 * READS_MAX + 8]).unwrap();
+        read_beside_script(&mut core, id, &mut scratch);
+        assert!(core.to_read.contains(&id));
+        core.to_read.clear();
+        read_beside_script(&mut core, id, &mut scratch);
+        assert!(core.to_read.is_empty());
+    }
+
+    #[test]
+    fn a_pipeline_is_read_further_only_when_its_earlier_requests_have_run() {
+        let mut core = core();
+        let (id, mut other) = connect(&mut core);
+        other.write_all(&request::encode(&["PING"]).repeat(2500)).unwrap();
+        read_beside_script(&mut core, id, &mut vec![0; 64 * 1024]);
+        for _ in 0..2 {
+            assert!(defers_read(&mut core, id));
+            assert_eq!(std::mem::take(&mut core.to_resume), [id]);
+            resume(&mut core, id);
+            assert!(std::mem::take(&mut core.to_read).contains(&id));
+        }
+        assert!(!defers_read(&mut core, id));
+        assert_eq!(core.clients.get(id).unwrap().output.len(), 2500 * b"+PONG\r\n".len());
+    }
+
+    #[test]
+    fn the_buffer_for_a_request_of_many_arguments_is_resized_a_few_times() {
+        let mut core = core();
+        let (id, mut other) = connect(&mut core);
+        let key = "k".repeat(1000);
+        let bytes = request::encode(&[vec!["EXISTS"], vec![key.as_str(); 1000]].concat());
+        let (mut scratch, mut capacities) = (vec![0; 64 * 1024], Vec::new());
+        for chunk in bytes.chunks(10_000) {
+            other.write_all(chunk).unwrap();
+            read_beside_script(&mut core, id, &mut scratch);
+            let input = &core.clients.get(id).unwrap().input;
+            assert!(input.capacity() <= 5 * input.len().max(10_000));
+            capacities.push(input.capacity());
+        }
+        capacities.dedup();
+        assert!(capacities.len() <= 8, "{capacities:?}");
+        assert_eq!(core.clients.get(id).unwrap().output.len(), b":0\r\n".len());
+    }
+
+    /// The story: a megabyte was read from a stranger before its bound was looked at, and kept
+    /// until the end of the turn. A thousand of them in one turn took a gigabyte.
+    #[test]
+    fn no_more_is_read_from_a_stranger_than_it_may_send() {
+        let mut core = core();
+        set(&mut core, "requirepass", "pw");
+        let (id, mut other) = connect(&mut core);
+        other.write_all(b"*3\r\n$4\r\nAUTH\r\n$16000\r\n").unwrap();
+        other.write_all(&vec![b'x'; 40_000]).unwrap();
+        read_beside_script(&mut core, id, &mut vec![0; 64 * 1024]);
+        let client = core.clients.get(id).unwrap();
+        assert_eq!(client.read_bytes, UNAUTHENTICATED_BYTES_MAX as u64 + 1);
+        assert!(client.close_now);
+        assert_eq!(client.input.capacity(), 0);
+    }
+
+    #[test]
+    fn what_was_left_in_a_strangers_socket_is_read_once_it_is_known() {
+        let mut core = core();
+        set(&mut core, "requirepass", "pw");
+        let (id, mut other) = connect(&mut core);
+        let long = "x".repeat(40_000);
+        other.write_all(&request::encode(&["AUTH", "pw"])).unwrap();
+        other.write_all(&request::encode(&["ECHO", &long])).unwrap();
+        core.pauses.pause(Stops::All, NOW_MS + 1, NOW_MS);
+        let mut scratch = vec![0; 64 * 1024];
+        read_beside_script(&mut core, id, &mut scratch);
+        assert!(core.to_read.is_empty(), "there is no room for it");
+        core.now_ms += 1;
+        core.clients.get_mut(id).unwrap().paused = false;
+        resume(&mut core, id);
+        assert_eq!(std::mem::take(&mut core.to_read).into_iter().collect::<Vec<_>>(), [id]);
+        read_beside_script(&mut core, id, &mut scratch);
+        assert!(core.clients.get(id).unwrap().output.len() > long.len());
+    }
+
+    /// What it had asked for before was held against the little that a stranger may be owed.
+    #[test]
+    fn a_client_that_says_reset_still_gets_the_replies_before_that() {
+        let mut core = core();
+        set(&mut core, "requirepass", "pw");
+        let (id, _other) = connect(&mut core);
+        say(&mut core, id, &["AUTH", "pw"]);
+        say(&mut core, id, &["ECHO", &"x".repeat(100_000)]);
+        say(&mut core, id, &["RESET"]);
+        check_output_size(&mut core, id);
+        assert!(!core.clients.get(id).unwrap().close_now);
+        // As much as that again is more than any stranger gets.
+        for _ in 0..1000 {
+            say(&mut core, id, &["GET", "a"]);
+        }
+        check_output_size(&mut core, id);
+        assert!(core.clients.get(id).unwrap().close_now);
+    }
+
+    /// The story: with `appendfsync always` a reply waits for the disk, and leaves in a turn that
+    /// has written nothing. It left without leave, for a write that a successor did not have.
+    #[test]
+    fn a_reply_that_waited_for_the_disk_needs_leave_in_its_later_turn_too() {
+        let mut core = core();
+        let (id, _other) = connect(&mut core);
+        core.log.hold_replies(true);
+        core.turn_began_at = core.log.end();
+        core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
+        core.push(id, b"+OK\r\n");
+        held_output::end_turn(&mut core);
+        flush(&mut core, id);
+        assert_eq!(core.clients.get(id).unwrap().output.len(), 5, "the disk has not answered");
+
+        core.turn_began_at = core.log.end();
+        core.release_replies(core.log.end());
+        core.shared.leave.show(Lease::Until(Millis(1)), Millis(0));
+        assert!(!write_lease::lets_out(&mut core, id));
+        core.shared.leave.show(Lease::Until(Millis(u64::MAX - 1)), Millis(2));
+        assert!(write_lease::lets_out(&mut core, id));
+        flush(&mut core, id);
+        core.shared.leave.show(Lease::Until(Millis(1)), Millis(0));
+        assert!(write_lease::lets_out(&mut core, id), "the next reply speaks of no write");
+    }
+}
