@@ -175,7 +175,10 @@ impl Node {
         if all_gone && (self.config.allow_replica_migration || replaced) {
             self.log(
                 LogLevel::Notice,
-                format!("Configuration change detected. Following {claimer} from now on."),
+                format!(
+                    "Configuration change detected. Reconfiguring myself as a replica of \
+                     {claimer}."
+                ),
             );
             self.follow(claimer, replaced);
         } else if self.is_primary() && !dropped.is_empty() {

@@ -117,8 +117,8 @@ impl Node {
         self.log(
             LogLevel::Warning,
             format!(
-                "nodes.conf could not be made durable (ticket {}); this node neither votes nor \
-                 stands for election until it can be.",
+                "Failed to save nodes.conf (write {}). This node will not vote or run for \
+                 election until a save succeeds. Check the data volume.",
                 ticket.0
             ),
         );

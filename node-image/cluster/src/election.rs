@@ -42,9 +42,9 @@ const FAST_RETRY_MS_MAX: u64 = 2000;
 const CLASSIC_MS: (u64, u64, u64) = (100, 50, 1000);
 
 /// Why a replica waits although it could win; see `transit.rs`.
-const OUTCOME_UNKNOWN: &str = "the primary was handing slots over, and the node that was to have \
-                               them is being asked whether it has taken them (if it cannot answer, \
-                               restart it)";
+const OUTCOME_UNKNOWN: &str = "the primary was migrating slots, and the target has not yet \
+                               confirmed whether it took them (restart the target if it cannot \
+                               answer)";
 
 /// Why a replica stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,7 +133,7 @@ impl Node {
         }
         if !self.election.excused {
             self.election.excused = true;
-            self.log(LogLevel::Warning, format!("Not standing for election: {excuse}."));
+            self.log(LogLevel::Warning, format!("Currently unable to failover: {excuse}."));
         }
         None
     }
@@ -156,11 +156,11 @@ impl Node {
         }
         let timeout = self.config.node_timeout_ms;
         let Some(from) = self.copy_is_from() else {
-            return "the primary was never heard since the start";
+            return "the primary has not been reachable since this node started";
         };
         let age = self.now.since(from).saturating_sub(timeout);
         if age > self.config.repl_ping_period_ms + timeout * factor {
-            "the copy is too old (cluster-replica-validity-factor)"
+            "this replica's data is too old (cluster-replica-validity-factor)"
         } else {
             ""
         }

@@ -247,7 +247,7 @@ impl Node {
         if emptied && to != self.id && self.config.allow_replica_migration {
             self.log(
                 LogLevel::Notice,
-                format!("Lost the last slot to {to}: following it from now on."),
+                format!("Lost the last slot to {to}. Reconfiguring myself as its replica."),
             );
             self.follow(to, false);
         }
@@ -275,18 +275,25 @@ impl Node {
             return Err(format!("ERR Slot {slot} is not owned by {from}"));
         }
         if self.outcomes.is_void(&missing) {
-            return Err("ERR others have been told that this node does not take them".to_owned());
+            return Err(
+                "ERR the claim was cancelled: this node has already reported that it will not \
+                 take the slots"
+                    .to_owned(),
+            );
         }
         self.may_take_epoch()?;
         if self.peers.get(&from).is_some_and(|peer| peer.failed()) {
             // A replica may be taking its place, with all its slots.
-            return Err(format!("ERR {from}, which owns the slots, has failed"));
+            return Err(format!("ERR the owner of the slots, {from}, has failed"));
         }
         // The source may have taken an epoch that nobody has told us: the claim must beat that one.
         let known = epoch_max.saturating_sub(EPOCHS_AHEAD);
         let epoch = self.highest_epoch().max(known) + 1;
         if epoch > epoch_max {
-            return Err(format!("ERR a claim with epoch {epoch} comes too late"));
+            return Err(format!(
+                "ERR the claim's epoch {epoch} is higher than the source allows; restart the \
+                 migration"
+            ));
         }
         self.close_gate();
         self.current_epoch = epoch;
@@ -294,7 +301,7 @@ impl Node {
         self.slots.assign(&missing, self.id);
         self.importing.retain(|slot, _| !slots.contains(*slot));
         self.transit.strays = self.transit.strays.difference(slots);
-        self.log(LogLevel::Notice, format!("Taking {} slots over from {from}.", missing.len()));
+        self.log(LogLevel::Notice, format!("Taking over {} slots from {from}.", missing.len()));
         Ok(Reply::Ok)
     }
 

@@ -268,17 +268,17 @@ impl Node {
     ) {
         let ignored = |reason: &str| Ok(Reply::Status(format!("IGNORED {reason}")));
         let Some(peer) = self.peers.get(&id) else {
-            self.answer(token, ignored("the node is not known here"));
+            self.answer(token, ignored("the node is unknown"));
             return;
         };
         if let (Some(reported), Some(known)) = (boot, peer.boot)
             && reported != known
         {
-            self.answer(token, ignored("another life of the node was seen"));
+            self.answer(token, ignored("the report is about another incarnation"));
             return;
         }
         if peer.config_epoch != config_epoch {
-            self.answer(token, ignored("the node has another configuration epoch"));
+            self.answer(token, ignored("the node's config epoch has changed"));
             return;
         }
         if !peer.failed() {

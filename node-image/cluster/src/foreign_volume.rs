@@ -35,7 +35,7 @@ impl Node {
                 self.answer(*token, Ok(Reply::Text(self.id.to_string())));
             }
             Event::Command { token, .. } | Event::Dead { token, .. } => {
-                self.answer(*token, Err(format!("ERR the volume belongs to the cluster {volume}")));
+                self.answer(*token, Err(format!("ERR the volume belongs to cluster {volume}")));
             }
             Event::Accepted { link, .. } => self.out.close.push(*link),
             Event::Reconfigured(config) => self.config = (**config).clone(),
@@ -49,7 +49,7 @@ impl Node {
     /// Said again it changes nothing. The answer waits until the file says it.
     pub(crate) fn adopt(&mut self, former: ClusterId) -> Result<Reply, String> {
         let Some(ours) = self.config.cluster_id.filter(|ours| *ours != former) else {
-            return Err(format!("ERR {former} is no former cluster of this node"));
+            return Err(format!("ERR this node's volume does not belong to cluster {former}"));
         };
         self.cluster = Some(ours);
         self.save = true;

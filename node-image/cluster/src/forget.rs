@@ -54,7 +54,10 @@ impl Node {
             {
                 continue;
             }
-            self.log(LogLevel::Notice, format!("Forgetting node {id}, as {sender} was told to."));
+            self.log(
+                LogLevel::Notice,
+                format!("Forgetting node {id}: CLUSTER FORGET was propagated by {sender}."),
+            );
             self.forget_for(*id, ms);
         }
     }

@@ -74,7 +74,9 @@ impl Node {
         };
         self.log(
             LogLevel::Warning,
-            format!("The node at {address} was refused: it has not our holdfast-cluster-id."),
+            format!(
+                "Refused the node at {address}: its holdfast-cluster-id differs from this node's."
+            ),
         );
         self.handshakes.remove(&address);
         self.close(link);

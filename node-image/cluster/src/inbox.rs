@@ -43,7 +43,7 @@ impl Node {
             Err(error) => {
                 self.counters.malformed += 1;
                 self.counters.received.count_type(frame_type(frame));
-                self.log(LogLevel::Debug, format!("A packet was dropped: {error}."));
+                self.log(LogLevel::Debug, format!("Dropped a cluster bus packet: {error}."));
                 return;
             }
         };
@@ -187,7 +187,7 @@ impl Node {
     pub(crate) fn stranger_answers(&mut self, id: NodeId) {
         self.log(
             LogLevel::Notice,
-            format!("Node {id} is no longer at its address: another node answers there."),
+            format!("The address of node {id} now belongs to a different node."),
         );
         self.drop_link_of(id);
         if let Some(peer) = self.peers.get_mut(&id) {

@@ -58,8 +58,8 @@ impl Node {
             self.log(
                 LogLevel::Warning,
                 format!(
-                    "A second process with the id of node {sender} speaks from {ip}: it is not \
-                     heard while the first one lives."
+                    "A second process with the id of node {sender} connected from {ip}. It is \
+                     ignored while the first is alive. Check for a cloned data volume."
                 ),
             );
         }

@@ -444,7 +444,7 @@ impl Node {
                 peer.lease_after = self.now;
             }
         }
-        self.log(LogLevel::Debug, format!("Node {id} is over: its lease is void."));
+        self.log(LogLevel::Debug, format!("Node {id} has exited. Its write lease is revoked."));
     }
 
     /// The host of this member refused a connection to the bus. That may be a firewall's doing,

@@ -30,11 +30,11 @@ const TIMEOUT_MS: u64 = 5000;
 /// How long a leaving primary waits for an answer before it asks again.
 const ASK_AGAIN_MS: u64 = 500;
 
-const NOT_IN_SYNC: &str = "ERR This replica is not in sync with its master, and would lose what \
-                           it lacks; try again once its master_link_status is up";
+const NOT_IN_SYNC: &str = "ERR This replica is not in sync with its master, so a failover would \
+                           lose data; try again once its master_link_status is up";
 const NO_COPY: &str = "ERR This replica has no copy of its shard's data yet; try again once its \
-                       master_link_status is up, or if the master is lost for good and its data \
-                       with it, use CLUSTER FAILOVER TAKEOVER";
+                       master_link_status is up, or use CLUSTER FAILOVER TAKEOVER if the master \
+                       and its data are permanently lost";
 
 /// A manual failover in progress, on either side.
 #[derive(Debug, Clone, Default)]
@@ -124,7 +124,11 @@ impl Node {
             return;
         }
         if self.start_failover(FailoverKind::Graceful).is_ok() {
-            self.log(LogLevel::Notice, "The primary leaves and hands over to us.".to_owned());
+            self.log(
+                LogLevel::Notice,
+                "The primary is shutting down and requested a switchover to this replica."
+                    .to_owned(),
+            );
         }
     }
 
@@ -221,8 +225,8 @@ impl Node {
 
     fn finish_leaving(&mut self, end: SwitchoverResult) {
         let text = match end {
-            SwitchoverResult::Done => "Hand-over: this node owns no slots any more.",
-            SwitchoverResult::Failed => "Hand-over: no replica could take over.",
+            SwitchoverResult::Done => "Switchover complete: this node no longer owns slots.",
+            SwitchoverResult::Failed => "Switchover failed: no replica could take over.",
         };
         self.log(LogLevel::Notice, text.to_owned());
         self.leaving = None;
@@ -258,7 +262,7 @@ impl Node {
         if let Some(leaving) = &mut self.leaving {
             leaving.asked = Some((heir, now));
         }
-        self.log(LogLevel::Notice, format!("Hand-over: asking replica {heir} to take over."));
+        self.log(LogLevel::Notice, format!("Switchover: asking replica {heir} to take over."));
         self.ping_to_take_over(heir);
     }
 }

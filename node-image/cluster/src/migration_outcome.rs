@@ -63,7 +63,10 @@ impl Node {
     ) {
         let is_ours = self.peers.get(&target).is_some_and(|peer| peer.kind == Kind::Ours);
         let Some(link) = self.link_of(target).filter(|_| is_ours) else {
-            self.answer(token, Err("ERR that node cannot be asked now".to_owned()));
+            self.answer(
+                token,
+                Err("ERR the migration target cannot be reached on the cluster bus".to_owned()),
+            );
             return;
         };
         self.outcomes.count += 1;
@@ -97,7 +100,9 @@ impl Node {
                 return;
             }
             Step::Void => Ok(Reply::Ok),
-            Step::Open => Err("ERR the slots are taken, or are just being taken".to_owned()),
+            Step::Open => {
+                Err("ERR the target has claimed the slots or is claiming them".to_owned())
+            }
         };
         if let Some((token, _)) = self.outcomes.asked.remove(&packet.number) {
             self.answer(token, result);
@@ -120,7 +125,7 @@ impl Node {
         let late = self.outcomes.asked.extract_if(.., |_, (_, until)| *until <= now);
         let late: Vec<Token> = late.map(|(_, (token, _))| token).collect();
         for token in late {
-            self.answer(token, Err("ERR no answer in time".to_owned()));
+            self.answer(token, Err("ERR timed out waiting for the migration target".to_owned()));
         }
     }
 }

@@ -429,8 +429,8 @@ impl Node {
             self.reroute = true;
             self.log(
                 LogLevel::Warning,
-                "This primary owns slots and had data, but has none now: it serves nothing and \
-                 asks a replica to take over."
+                "This primary restarted without its data. It will not serve its slots, and asks a \
+                 replica to take over."
                     .to_owned(),
             );
             self.broadcast_pong();

@@ -178,7 +178,7 @@ pub(crate) fn read(text: &str) -> Result<Saved, Error> {
         result.map_err(|reason| Error { line: at + 1, reason })?;
     }
     if !seen_myself {
-        return Err(Error { line: lines, reason: "no line up to here is flagged myself" });
+        return Err(Error { line: lines, reason: "no line is flagged myself" });
     }
     saved.current_epoch = saved
         .peers
@@ -195,10 +195,10 @@ fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str>
             continue;
         }
         if *name == "clusterId" {
-            saved.cluster = Some(value.parse().map_err(|_| "the cluster id is none")?);
+            saved.cluster = Some(value.parse().map_err(|_| "invalid cluster id")?);
             continue;
         }
-        let value = value.parse().map_err(|_| "a variable is no number");
+        let value = value.parse().map_err(|_| "a variable is not a number");
         match *name {
             "currentEpoch" => saved.current_epoch = value?,
             "lastVoteEpoch" => saved.last_vote_epoch = value?,
@@ -216,7 +216,7 @@ fn read_node(saved: &mut Saved, words: &[&str]) -> Result<bool, &'static str> {
     let [id, address, flags, primary, _ping, _pong, epoch, _link, slots @ ..] = words else {
         return Err("too few fields");
     };
-    let id: NodeId = id.parse().map_err(|_| "the node id is none")?;
+    let id: NodeId = id.parse().map_err(|_| "invalid node id")?;
     let mut peer = read_address(address)?;
     let mut myself = false;
     for flag in flags.split(',') {
@@ -226,14 +226,14 @@ fn read_node(saved: &mut Saved, words: &[&str]) -> Result<bool, &'static str> {
             "fail" => peer.fail_since = Some(Millis(0)),
             "nofailover" => peer.no_failover = true,
             "master" | "fail?" | "handshake" | "noaddr" | "noflags" => {}
-            _ => return Err("a flag is unknown"),
+            _ => return Err("unknown flag"),
         }
     }
     peer.primary = match *primary {
         "-" => None,
-        id => Some(id.parse().map_err(|_| "the primary's id is none")?),
+        id => Some(id.parse().map_err(|_| "invalid primary id")?),
     };
-    peer.config_epoch = epoch.parse().map_err(|_| "the configuration epoch is no number")?;
+    peer.config_epoch = epoch.parse().map_err(|_| "invalid config epoch")?;
     let owned = read_slots(saved, slots)?;
     saved.slots.assign(&owned, id);
     if myself {
@@ -256,27 +256,29 @@ fn read_address(word: &str) -> Result<Peer, &'static str> {
         Some((port, bus_port)) => (port, Some(bus_port)),
         None => (ports, None),
     };
-    let port: u16 = port.parse().map_err(|_| "the port is no number")?;
+    let port: u16 = port.parse().map_err(|_| "invalid port")?;
     let bus_port = match bus_port {
-        Some(bus_port) => bus_port.parse().map_err(|_| "the bus port is no number")?,
-        None => port.checked_add(10_000).ok_or("the port leaves no room for the bus port")?,
+        Some(bus_port) => bus_port.parse().map_err(|_| "invalid bus port")?,
+        None => port
+            .checked_add(10_000)
+            .ok_or("the port is too high for the default bus port (port + 10000)")?,
     };
     let ip = match ip {
         "" => None,
-        ip => Some(ip.parse::<IpAddr>().map_err(|_| "the address is no IP address")?),
+        ip => Some(ip.parse::<IpAddr>().map_err(|_| "invalid IP address")?),
     };
     let hostname = parts.next().unwrap_or_default().to_owned();
     let mut peer = Peer { ip, port, bus_port, hostname, ..Peer::default() };
     for part in parts {
         if let Some(("shard-id", shard)) = part.split_once('=') {
-            peer.shard = Some(shard.parse().map_err(|_| "the shard id is none")?);
+            peer.shard = Some(shard.parse().map_err(|_| "invalid shard id")?);
         }
     }
     Ok(peer)
 }
 
 fn read_slots(saved: &mut Saved, words: &[&str]) -> Result<SlotSet, &'static str> {
-    const REASON: &str = "a slot makes no sense";
+    const REASON: &str = "invalid slot";
     let slot = |word: &str| word.parse().ok().and_then(Slot::new).ok_or(REASON);
     let mut owned = SlotSet::new();
     for word in words {

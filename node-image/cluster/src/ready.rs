@@ -120,8 +120,8 @@ pub enum RoleChange {
         port: u16,
         /// The host name that it announced; empty for none.
         hostname: String,
-        /// Number of the reign, for [`crate::SyncRecord`]; another address of the same primary is no
-        /// new one.
+        /// Number of the term, for [`crate::SyncRecord`]. A new address of the same primary does
+        /// not start a new term.
         reign: u64,
     },
 }

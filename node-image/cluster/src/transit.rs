@@ -41,7 +41,7 @@ pub(crate) const EPOCHS_AHEAD: u64 = 1000;
 const HEARD_WITHIN_MS: u64 = 1000;
 
 /// Why a new epoch must wait.
-const NOT_NOW: &str = "ERR slots of this node are just being handed over, try again";
+const NOT_NOW: &str = "ERR this node is transferring slot ownership, try again";
 const FAILING_OVER: &str = "ERR a manual failover is in progress, try again";
 
 /// Slots that another node may claim.
@@ -122,7 +122,7 @@ impl Transit {
 
     /// Reads a variable of nodes.conf; false when it is about something else.
     pub(crate) fn read(&mut self, name: &str, value: &str) -> Result<bool, &'static str> {
-        const REASON: &str = "slots on their way make no sense";
+        const REASON: &str = "invalid slot migration state";
         if name == "strays" {
             self.strays = read_ranges(value).ok_or(REASON)?;
             return Ok(true);
@@ -169,7 +169,7 @@ impl Node {
             TransitChange::Stay => self.transit.settle(slots),
             TransitChange::Keep => return self.keep(slots),
             TransitChange::Stray if !self.is_primary() => {
-                return Err("ERR Only a primary can take slots in".to_owned());
+                return Err("ERR Only a primary can import slots".to_owned());
             }
             TransitChange::Stray => {
                 self.transit.strays = self.transit.strays.union(&slots.difference(&mine));
@@ -186,7 +186,7 @@ impl Node {
 
     fn let_leave(&mut self, slots: &SlotSet, to: NodeId) -> Result<Reply, String> {
         if !self.is_primary() {
-            return Err("ERR Only a primary can give slots away".to_owned());
+            return Err("ERR Only a primary can export slots".to_owned());
         }
         if let Some(slot) = slots.difference(&self.slots.of(self.id)).iter().next() {
             return Err(format!("ERR I'm not the owner of hash slot {slot}"));
@@ -225,8 +225,7 @@ impl Node {
         self.log(
             LogLevel::Warning,
             format!(
-                "Keeping {} slots that were on their way to a node that is gone, with \
-                 configEpoch {}.",
+                "The migration target is gone. Keeping {} slots with configEpoch {}.",
                 slots.len(),
                 self.config_epoch
             ),

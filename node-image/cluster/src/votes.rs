@@ -62,10 +62,10 @@ impl Node {
 
     fn reason_to_deny(&self, header: &Header) -> Option<String> {
         if self.disk_failed.is_some() {
-            return Some("our own disk failed".to_owned());
+            return Some("this node cannot save nodes.conf".to_owned());
         }
         if self.leases.entering {
-            return Some("the others have not granted us our first lease yet".to_owned());
+            return Some("this node has not received its first write lease yet".to_owned());
         }
         // The header was heard, so our epoch is at least the request's.
         if header.current_epoch < self.current_epoch {
@@ -78,7 +78,7 @@ impl Node {
             return Some(format!("already voted for epoch {}", self.last_vote_epoch));
         }
         let Some(primary) = self.peers.get(&header.sender).and_then(|peer| peer.primary) else {
-            return Some("it is no replica".to_owned());
+            return Some("it is not a replica".to_owned());
         };
         if let Some(reason) = self.deny_for_primary(header, primary) {
             return Some(reason);
@@ -89,7 +89,7 @@ impl Node {
             let is_newer = epoch > header.config_epoch || epoch >= header.current_epoch;
             slots.intersects(&header.slots) && is_newer
         });
-        newer.map(|(owner, _)| format!("its slots belong to {owner} by a newer epoch"))
+        newer.map(|(owner, _)| format!("its slots belong to {owner}, which has a newer epoch"))
     }
 
     fn deny_for_primary(&self, header: &Header, primary: NodeId) -> Option<String> {
@@ -97,7 +97,7 @@ impl Node {
             return (!header.force_vote).then(|| "its primary, this node, is up".to_owned());
         }
         let Some(peer) = self.peers.get(&primary) else {
-            return Some("its primary is not known here".to_owned());
+            return Some("its primary is unknown".to_owned());
         };
         if !peer.failed() && !header.force_vote {
             return Some("its primary is up".to_owned());
@@ -109,6 +109,8 @@ impl Node {
         } else {
             self.now.since(at) < self.config.node_timeout_ms * 2
         };
-        held.then(|| format!("voted about its primary {} ms ago", self.now.since(at)))
+        held.then(|| {
+            format!("already voted for a replica of its primary {} ms ago", self.now.since(at))
+        })
     }
 }

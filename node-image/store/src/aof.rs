@@ -263,7 +263,7 @@ pub fn read_command(bytes: &[u8]) -> Result<Step, BadCommand> {
         let Some(arg) = bytes.get(at..end) else { return Ok(Step::Incomplete) };
         match bytes.get(end..end + 2) {
             Some(b"\r\n") => {}
-            Some(_) => return Err(BadCommand("an argument is longer than it says")),
+            Some(_) => return Err(BadCommand("an argument is longer than its declared length")),
             None => return Ok(Step::Incomplete),
         }
         args.push(arg.to_vec());
@@ -282,7 +282,7 @@ fn header(bytes: &[u8], at: &mut usize, mark: u8) -> Result<Option<usize>, BadCo
     }
     let Some(end) = rest.iter().take(DIGITS_MAX + 3).position(|byte| *byte == b'\n') else {
         let hopeless = rest.len() > DIGITS_MAX + 3;
-        return if hopeless { Err(BadCommand("a header has no end")) } else { Ok(None) };
+        return if hopeless { Err(BadCommand("a header is not terminated")) } else { Ok(None) };
     };
     let digits = rest.get(1..end).and_then(|line| line.strip_suffix(b"\r"));
     let number = digits

@@ -53,7 +53,7 @@ pub struct NotHyperLogLog;
 
 /// The header is right and the registers are not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the registers of the HyperLogLog make no sense")]
+#[error("the registers of the HyperLogLog are corrupt")]
 pub struct Corrupt;
 
 /// An empty one, in the sparse form.

@@ -55,7 +55,7 @@ impl IntSet {
         let width = u32::from_le_bytes([w0, w1, w2, w3]) as usize;
         let count = u32::from_le_bytes([n0, n1, n2, n3]) as usize;
         if !matches!(width, 2 | 4 | 8) {
-            return Err(Damaged("there is no such width"));
+            return Err(Damaged("invalid element width"));
         }
         if count == 0 || count.checked_mul(width) != Some(numbers.len()) {
             return Err(Damaged("its length does not match"));

@@ -224,12 +224,12 @@ pub struct Elements<'a> {
 impl<'a> Elements<'a> {
     fn entry(&mut self) -> Result<Option<Element<'a>>, Damaged> {
         const CUT: Damaged = Damaged("it ends inside an entry");
-        let first = *self.rest.first().ok_or(Damaged("it has no end mark"))?;
+        let first = *self.rest.first().ok_or(Damaged("the terminator is missing"))?;
         if first == END {
             return if self.rest.len() == 1 && self.left.is_none_or(|left| left == 0) {
                 Ok(None)
             } else {
-                Err(Damaged("its end mark is not at its end"))
+                Err(Damaged("data follows the terminator"))
             };
         }
         let (element, length) = decode(self.rest).ok_or(CUT)?;
@@ -241,7 +241,9 @@ impl<'a> Elements<'a> {
         }
         self.rest = self.rest.get(length + back_bytes..).ok_or(CUT)?;
         if let Some(left) = &mut self.left {
-            *left = left.checked_sub(1).ok_or(Damaged("it has more entries than it says"))?;
+            *left = left
+                .checked_sub(1)
+                .ok_or(Damaged("it has more entries than its header declares"))?;
         }
         Ok(Some(element))
     }

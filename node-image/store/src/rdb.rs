@@ -97,7 +97,7 @@ pub enum Problem {
     #[error("version {0} is not supported")]
     Version(u32),
     /// A well-formed value that this node cannot hold.
-    #[error("this node cannot hold a {name} (RDB type {code})")]
+    #[error("unsupported value type: {name} (RDB type {code})")]
     Type {
         /// The kind of value in words.
         name: &'static str,
@@ -105,10 +105,10 @@ pub enum Problem {
         code: u8,
     },
     /// Something between the entries that this node cannot hold.
-    #[error("this node cannot hold {0}")]
+    #[error("unsupported content: {0}")]
     Content(&'static str),
     /// A collection without elements, which no key holds. Old servers wrote some.
-    #[error("an empty collection cannot be a value")]
+    #[error("a collection is empty")]
     Empty,
     /// Bytes that mean nothing.
     #[error("{0}")]
@@ -117,7 +117,7 @@ pub enum Problem {
     #[error("CRC error: the checksum does not match")]
     Checksum,
     /// The input ended too early.
-    #[error("it ends too early")]
+    #[error("unexpected end of data")]
     Truncated,
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn unknown_type(code: u8) -> Problem {
     let name = match code {
         6 | 7 => "module value",
         22..=25 => "hash with field expiry",
-        _ => return Problem::Damaged("there is no such value type"),
+        _ => return Problem::Damaged("unknown value type"),
     };
     Problem::Type { name, code }
 }

@@ -110,5 +110,5 @@ fn an_outsider_is_no_successor_but_is_waited_for_at_shutdown() {
     assert_eq!(cluster.nodes[0].state().synced_replicas, Vec::<String>::new());
     assert_eq!(cluster.nodes[0].terminate().0, Some(0));
     let log = cluster.nodes[0].log();
-    assert!(log.contains("Lagging replica") && !log.contains("Hand-over"), "{log}");
+    assert!(log.contains("Lagging replica") && !log.contains("Switchover"), "{log}");
 }

@@ -121,7 +121,9 @@ fn check(
     }
     let state = server.ask("CLUSTER INFO");
     let slots = state.lines().find_map(|line| line.strip_prefix("cluster_slots_assigned:"));
-    if slots.unwrap().parse::<usize>().unwrap() < seen.slots || server.log().contains("had data") {
+    if slots.unwrap().parse::<usize>().unwrap() < seen.slots
+        || server.log().contains("restarted without its data")
+    {
         return Err(format!("it has lost slots, or is lame: {state}"));
     }
     if writes && seen.slots > 0 {

@@ -84,7 +84,7 @@ fn a_snapshot_with_what_we_cannot_hold_ends_the_start_with_its_key() {
     ours.launch();
     assert_eq!(ours.exit_code(), Some(1));
     let log = ours.log();
-    assert!(log.contains("'tags'") && log.contains("cannot hold a module"), "{log}");
+    assert!(log.contains("'tags'") && log.contains("value type: module"), "{log}");
 }
 
 #[test]

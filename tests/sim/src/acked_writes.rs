@@ -108,7 +108,9 @@ impl Acknowledged {
             if now < all
                 && self.owner[at].is_some_and(|(old, _)| self.handed == Some((at, old, host)))
             {
-                return Err(format!("M1: host {host} has taken {now} of {all} elements over"));
+                return Err(format!(
+                    "M1: host {host} took over the slot with only {now} of {all} elements"
+                ));
             }
             if now < held || (now == 0 && all > 0 && !is_early_copy) {
                 return Err(format!(

@@ -137,7 +137,7 @@ impl Checks {
         let on_disk = durable.and_then(disk_epochs).unwrap_or_default();
         if on_disk.last_vote < epoch {
             return Err(format!(
-                "C1: host {voter} sent its vote of epoch {epoch}, its disk has {}",
+                "C1: host {voter} sent its vote for epoch {epoch}, but its disk has {}",
                 on_disk.last_vote
             ));
         }
@@ -204,7 +204,8 @@ impl Checks {
             if lasted > bound_ms || bound_ms == 0 {
                 let broken = if self.moving >> at & 1 == 1 { "M1" } else { "S3" };
                 return Err(format!(
-                    "{broken}: two hosts acknowledge writes for sample slot {at} since {lasted} ms"
+                    "{broken}: two hosts have acknowledged writes for sample slot {at} for \
+                     {lasted} ms"
                 ));
             }
         }

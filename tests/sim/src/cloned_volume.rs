@@ -15,7 +15,7 @@ pub fn copied(world: &mut World) -> Result<(), String> {
     let twin = world.hosts.len();
     let primaries: Vec<HostId> = (0..twin).filter(|host| world.hosts[*host].owns != 0).collect();
     let Some(origin) = world.dice.one_of(&primaries).copied() else { return Ok(()) };
-    world.coverage.fault("copied volume");
+    world.coverage.fault("cloned volume");
     let place = &world.hosts[origin];
     let copy = Host {
         durable: place.durable.clone(),
@@ -38,7 +38,7 @@ pub fn copied(world: &mut World) -> Result<(), String> {
     // The twin takes the slots for its own, and what is written to the first one for lost.
     world.truth.lost = lost;
     if world.hosts[origin].accepts(world.now) == 0 {
-        return Err(format!("S3: host {origin} gave way to a copy of its volume"));
+        return Err(format!("S3: host {origin} was replaced by a clone of its volume"));
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ impl fmt::Display for Coverage {
         )?;
         writeln!(
             out,
-            "longest overlap of two owners {} ms, longest way back to whole {} ms",
+            "longest overlap of two owners {} ms, longest recovery {} ms",
             self.overlap_ms_max, self.heal_ms_max
         )?;
         for (kind, gaps) in &self.gaps {
@@ -96,7 +96,7 @@ impl fmt::Display for Coverage {
                 longest.map(|gap| format!("{} ms (seed {})", gap.ms, gap.seed)).collect();
             writeln!(
                 out,
-                "primary {kind} ({} times): without writes p50 {} ms, p99 {} ms, longest {}",
+                "primary {kind} ({} times): writes unavailable p50 {} ms, p99 {} ms, longest {}",
                 gaps.len(),
                 at(50),
                 at(99),

@@ -105,7 +105,7 @@ impl Fault {
                 self.kill(world, victim);
             }
             Kind::CrashTwo => {
-                world.coverage.fault("crash of two");
+                world.coverage.fault("double crash");
                 self.kill(world, victim);
                 self.kill(world, (victim + 1) % hosts);
             }
@@ -191,13 +191,13 @@ impl Fault {
             self.partition(world);
         }
         let kind = if world.dice.percent(50) {
-            world.coverage.fault("ordered take-over");
+            world.coverage.fault("manual takeover");
             // Nobody is asked, so its epoch may be that of an election on the other side, and who
             // orders it answers for the death of the old primary.
             world.checks.taken_over = true;
             FailoverKind::Takeover
         } else {
-            world.coverage.fault("ordered failover");
+            world.coverage.fault("manual failover");
             FailoverKind::Force
         };
         world.tell(replica, ClusterCommand::Failover(kind)).map(drop)

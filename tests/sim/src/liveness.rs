@@ -31,16 +31,17 @@ pub fn calm(world: &mut World) -> Result<(), String> {
         world.heal();
         world.run_until(world.now + 2 * silence)?;
         if world.coverage.failovers != failovers {
-            return Err("F1: a primary was replaced although a majority reached it".to_owned());
+            return Err("F1: a primary was replaced although a majority could reach it".to_owned());
         }
     }
     world.run_until(world.now + 2 * world.config.lease_ms + 1000)?;
-    whole(world).map_err(|not_whole| format!("F1: not whole after nothing: {not_whole}"))
+    whole(world)
+        .map_err(|not_whole| format!("F1: unhealthy although no node was lost: {not_whole}"))
 }
 
 /// The machine sleeps, and everybody on it wakes up late by turns.
 fn nap(world: &mut World) -> Result<(), String> {
-    world.coverage.fault("nap of all");
+    world.coverage.fault("pause of all hosts");
     let ms = world.dice.between(100, 10 * silence_ms(world));
     let ends = world.now + ms;
     for host in 0..world.hosts.len() {
@@ -63,7 +64,7 @@ fn throttle(world: &mut World) -> Result<(), String> {
 
 /// Two hosts do not hear each other for longer than their patience; all others hear both.
 fn cut_pair(world: &mut World) -> Result<(), String> {
-    world.coverage.fault("two hosts apart");
+    world.coverage.fault("two hosts partitioned");
     let hosts = world.hosts.len();
     let one = world.dice.index(hosts);
     let other = (one + 1 + world.dice.index(hosts - 1)) % hosts;
@@ -87,7 +88,7 @@ pub fn usurped(world: &mut World) -> Result<(), String> {
     let Some(heir) = (0..hosts).find(|other| is_heir(world, *other, primary)) else {
         return Ok(());
     };
-    world.coverage.fault("usurped primary");
+    world.coverage.fault("takeover from a live primary");
     world.network.cut(primary, heir);
     world.network.cut(heir, primary);
     world.tell(heir, ClusterCommand::Failover(FailoverKind::Force))?;
@@ -140,7 +141,7 @@ pub fn recruited(world: &mut World) -> Result<(), String> {
         })
         .collect();
     let Some(recruit) = world.dice.one_of(&recruits).copied() else { return Ok(()) };
-    world.coverage.fault("replica given to another shard");
+    world.coverage.fault("replica moved to another shard");
     world.tell(recruit, ClusterCommand::Replicate(world.hosts[primary].id))?;
     let order = match world.dice.index(3) {
         0 => Some(FailoverKind::Graceful),
@@ -156,7 +157,7 @@ pub fn recruited(world: &mut World) -> Result<(), String> {
     world.run_until(world.now + 2000)
 }
 
-const LOSSES: [&str; 5] = ["killed", "stopped", "cut off", "deaf", "mute"];
+const LOSSES: [&str; 5] = ["killed", "stopped", "isolated", "unable to receive", "unable to send"];
 
 /// L2: a minority of the primaries is lost for good, and every slot that has a copy is served again
 /// within a bound: three times the silence for patience, one for an unlucky order of turns, then
@@ -219,8 +220,8 @@ fn lose(world: &mut World, victim: HostId, kind: &str) {
     match kind {
         "killed" => world.crash(victim, true),
         "stopped" => world.stop(victim, 3_600_000),
-        "cut off" => world.network.isolate(victim, false),
-        "mute" => world.network.isolate(victim, true),
+        "isolated" => world.network.isolate(victim, false),
+        "unable to send" => world.network.isolate(victim, true),
         _ => {
             for other in (0..world.hosts.len()).filter(|other| *other != victim) {
                 world.network.cut(other, victim);

@@ -12,27 +12,27 @@ use holdfast_sim::{Coverage, Failure, simulate};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Whole clusters in virtual time, with seeded faults.
+/// Simulate whole clusters in virtual time, with seeded faults.
 #[derive(Debug, Parser)]
 struct Args {
-    /// How many seeds to live.
+    /// Number of seeds to simulate, in addition to those in corpus.txt.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
-    /// The first of them.
+    /// First seed to simulate.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Replay one seed, printing every step.
+    /// Replay one seed and print every step.
     #[arg(long)]
     seed: Option<u64>,
-    /// Break the protocol on purpose in each known way, or in one; every one must be found.
+    /// Inject each known protocol bug, or only the named one. Fails unless all are detected.
     #[arg(long, value_name = "NAME", num_args = 0..=1, default_missing_value = "")]
     mutants: Option<String>,
-    /// Live at once; 0 for as many as there are cores.
+    /// Number of threads; 0 means one per CPU core.
     #[arg(long, default_value_t = 0)]
     jobs: usize,
 }
 
-/// Seeds that broke something once, with what they broke.
+/// Regression seeds, each with the invariant that it once broke.
 const CORPUS: &str = include_str!("../corpus.txt");
 
 fn main() -> ExitCode {
@@ -60,12 +60,12 @@ fn replay(seed: u64) -> bool {
     }
 }
 
-/// The seeds of the corpus: the first word of each line that is no remark.
+/// The seeds of the corpus: the first word of each line that is not a comment.
 fn corpus() -> impl Iterator<Item = u64> {
     CORPUS.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok())
 }
 
-/// Lives seeds on several threads until all are lived or `done` says that it is enough.
+/// Simulates seeds on several threads until all are finished or `done` returns true.
 fn simulate_all(
     seeds: &[u64],
     jobs: usize,
@@ -90,10 +90,10 @@ fn run(first: u64, count: u64, jobs: usize) -> bool {
     let start = Instant::now();
     let seeds: Vec<u64> = corpus().chain(first..first + count).collect();
     let total = Mutex::new((Coverage::default(), 0));
-    simulate_all(&seeds, jobs, None, |lived| {
+    simulate_all(&seeds, jobs, None, |result| {
         let Ok(mut total) = total.lock() else { return true };
-        match lived {
-            Ok(lived) => total.0.add(&lived),
+        match result {
+            Ok(result) => total.0.add(&result),
             Err(failure) => {
                 total.1 += 1;
                 println!("{failure}");
@@ -105,7 +105,7 @@ fn run(first: u64, count: u64, jobs: usize) -> bool {
     println!("{coverage}");
     let took_s = start.elapsed().as_secs_f64();
     println!(
-        "{} seeds in {took_s:.1} s on {jobs} threads: {:.0} times as fast as life",
+        "{} seeds in {took_s:.1} s on {jobs} threads: {:.0} times real time",
         seeds.len(),
         coverage.virtual_ms as f64 / 1000.0 / took_s
     );
@@ -117,12 +117,16 @@ fn find_mutants(name: &str, first: u64, count: u64, jobs: usize) -> bool {
     let seeds: Vec<u64> = (first..first + count).collect();
     let wanted = |mutant: &Mutant| name.is_empty() || format!("{mutant:?}") == name;
     let mutants: Vec<Mutant> = Mutant::ALL.into_iter().filter(wanted).collect();
+    if mutants.is_empty() {
+        eprintln!("--mutants: unknown mutant {name:?}; choose one of {:?}", Mutant::ALL);
+        return false;
+    }
     let mut missed = 0;
     for mutant in &mutants {
         let mutant = *mutant;
         let found: Mutex<Option<Failure>> = Mutex::new(None);
-        simulate_all(&seeds, jobs, Some(mutant), |lived| {
-            let (Err(failure), Ok(mut found)) = (lived, found.lock()) else { return false };
+        simulate_all(&seeds, jobs, Some(mutant), |result| {
+            let (Err(failure), Ok(mut found)) = (result, found.lock()) else { return false };
             if found.as_ref().is_none_or(|first| failure.seed < first.seed) {
                 *found = Some(failure);
             }
@@ -132,10 +136,10 @@ fn find_mutants(name: &str, first: u64, count: u64, jobs: usize) -> bool {
             Some(failure) => println!("{mutant:?}: seed {}, {}", failure.seed, failure.what),
             None => {
                 missed += 1;
-                println!("{mutant:?} is NOT found within {count} seeds");
+                println!("{mutant:?} was NOT detected in {count} seeds");
             }
         }
     }
     println!("{} passed, {missed} failed", mutants.len() - missed);
-    missed == 0 && !mutants.is_empty()
+    missed == 0
 }

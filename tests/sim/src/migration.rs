@@ -30,12 +30,12 @@ const LOOK_MS: [u64; 2] = [2, 20];
 const MOVE_MS: u64 = 1500;
 /// The stages that a move has reached when it is struck, as the report counts them.
 const STRUCK: [&str; 6] = [
-    "moves struck flowing",
-    "moves struck asking",
-    "moves struck closing",
-    "moves struck bound",
-    "moves struck claiming",
-    "moves struck when over",
+    "migration faults while flowing",
+    "migration faults while asking",
+    "migration faults while closing",
+    "migration faults while bound",
+    "migration faults while claiming",
+    "migration faults after the end",
 ];
 
 /// What the source waits for.
@@ -97,8 +97,8 @@ pub fn moved(world: &mut World) -> Result<(), String> {
         return Err(format!("M1: {bound} ms after the faults the source is {:?}", one.course));
     }
     world.coverage.fault(match one.course {
-        SourceState::Moved => "slots that left their source",
-        _ => "slots that stayed",
+        SourceState::Moved => "slots migrated",
+        _ => "slots not migrated",
     });
     Ok(())
 }
@@ -114,7 +114,7 @@ fn strike(world: &mut World, victim: HostId) -> u64 {
     let most = [200, replaced_ms, replaced_ms + gone_ms(world) + 1000][world.dice.index(3)];
     let (ms, how) = (world.dice.between(most / 2, most), world.dice.index(4));
     if world.verbose {
-        let how = ["killed", "killed, no data", "stopped", "cut off"][how];
+        let how = ["killed", "killed, no data", "stopped", "isolated"][how];
         println!("{:>8} FAULT {how} for {ms} ms host {victim}", world.now - START_MS);
     }
     match how {
@@ -277,7 +277,7 @@ impl Move {
                 (Question::Leave, _) => return Some(SourceEvent::GiveUp),
                 (Question::Outcome, Ok(_)) => return Some(SourceEvent::Void),
                 (Question::Keep, Ok(_)) => {
-                    world.coverage.fault("slots kept from a target that was gone");
+                    world.coverage.fault("slots kept after the target was lost");
                     return Some(SourceEvent::Kept);
                 }
                 (_, Err(_)) => {}

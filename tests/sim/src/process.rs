@@ -83,7 +83,7 @@ impl World {
         let config = Config { boot_id, hostname, ..self.config.clone() };
         let durable = self.hosts[host].durable.clone();
         let node = Node::new(config, durable.as_deref(), seed)
-            .map_err(|error| format!("host {host} does not start: {error}"))?;
+            .map_err(|error| format!("host {host} failed to start: {error}"))?;
         if self.clock_steps_ms > 0 {
             self.hosts[host].clock_ms = self.dice.between(0, self.clock_steps_ms);
         }

@@ -143,7 +143,9 @@ fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
         world.run_until(world.now + 100)?;
         if let Err(not_whole) = whole(world) {
             if world.now - healed_from > bound {
-                return Err(format!("C4: not whole {bound} ms after the last fault: {not_whole}"));
+                return Err(format!(
+                    "C4: not recovered {bound} ms after the last fault: {not_whole}"
+                ));
             }
             continue;
         }
@@ -153,7 +155,9 @@ fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
         world.run_until(whole_at + stays_ms)?;
         let stayed = whole(world);
         if stayed.is_ok() || whole_at >= delays_end {
-            return stayed.map_err(|not_whole| format!("L1: whole, but not for long: {not_whole}"));
+            return stayed.map_err(|not_whole| {
+                format!("L1: the cluster recovered, but did not stay healthy: {not_whole}")
+            });
         }
     }
 }
@@ -175,7 +179,7 @@ fn form(world: &mut World, shape: &Shape) -> Result<(), String> {
         let (ip, port, bus_port) = (world.hosts[host].ip, 6379, 16379);
         world.command(0, ClusterCommand::Meet { ip, port, bus_port })?;
     }
-    wait(world, "all hosts know each other", |world| {
+    wait(world, "full membership", |world| {
         let knows_all =
             |host| world.routing(host).is_some_and(|map| map.nodes.len() == shape.hosts);
         (0..shape.hosts).all(knows_all)
@@ -184,7 +188,7 @@ fn form(world: &mut World, shape: &Shape) -> Result<(), String> {
         let primary = world.hosts[(host - shape.primaries) % shape.primaries].id;
         world.command(host, ClusterCommand::Replicate(primary))?;
     }
-    wait(world, "a whole cluster", |world| {
+    wait(world, "healthy cluster", |world| {
         let in_sync = world.hosts.iter().all(|host| match host.role {
             RoleChange::ReplicaOf { .. } => host.link_up,
             RoleChange::Primary { .. } => true,
@@ -214,9 +218,9 @@ pub(crate) fn whole(world: &World) -> Result<(), String> {
     for slot in SAMPLES {
         let mut named = None;
         for host in 0..world.hosts.len() {
-            let map = world.routing(host).ok_or_else(|| format!("host {host} does not run"))?;
+            let map = world.routing(host).ok_or_else(|| format!("host {host} is not running"))?;
             if !map.ok {
-                return Err(format!("host {host} says that the cluster is down"));
+                return Err(format!("host {host} reports that the cluster is down"));
             }
             let owner = map.owner(Slot(slot)).map(|node| node.id);
             let owner = owner.ok_or_else(|| format!("host {host} knows no owner of {slot}"))?;
@@ -232,12 +236,12 @@ pub(crate) fn whole(world: &World) -> Result<(), String> {
 
 fn served(world: &World, slot: u16, owner: NodeId) -> Result<(), String> {
     let host: Option<HostId> = world.hosts.iter().position(|host| host.id == owner);
-    let host = host.ok_or_else(|| format!("the owner of {slot} is nobody's id"))?;
-    let map = world.routing(host).ok_or("the owner does not run")?;
+    let host = host.ok_or_else(|| format!("the owner of {slot} is an unknown node"))?;
+    let map = world.routing(host).ok_or("the owner is not running")?;
     let access = holdfast_cluster::Access { write: true, ..Default::default() };
     match map.route(Slot(slot), access, || holdfast_cluster::Presence::All) {
         Route::Here if world.hosts[host].accepts(world.now) == 0 => {
-            Err(format!("host {host} owns slot {slot} and may not acknowledge"))
+            Err(format!("host {host} owns slot {slot} but has no write lease"))
         }
         Route::Here => Ok(()),
         // Nobody has a copy: the data is lost, and a lame owner that says so is right.

@@ -334,7 +334,7 @@ impl World {
         let token = self.tell(host, command)?;
         self.run_until(self.now + 100)?;
         let answer = self.answers.remove(&token);
-        let answer = answer.ok_or_else(|| format!("no answer of host {host} to {text}"))?;
+        let answer = answer.ok_or_else(|| format!("host {host} did not answer {text}"))?;
         answer.map_err(|error| format!("host {host} refused {text}: {error}"))
     }
 

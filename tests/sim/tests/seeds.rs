@@ -5,7 +5,7 @@
 use holdfast_sim::simulate;
 
 #[test]
-fn twenty_lives_keep_every_invariant() {
+fn twenty_seeds_keep_every_invariant() {
     for seed in 1..=20 {
         if let Err(failure) = simulate(seed, None, false) {
             panic!("{failure}");
@@ -14,6 +14,6 @@ fn twenty_lives_keep_every_invariant() {
 }
 
 #[test]
-fn a_seed_replays_to_the_letter() {
+fn a_seed_replays_exactly() {
     assert_eq!(simulate(3, None, false), simulate(3, None, false));
 }

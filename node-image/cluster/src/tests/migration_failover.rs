@@ -169,14 +169,14 @@ fn a_target_that_says_that_it_has_not_taken_slots_does_not_take_them_afterwards(
     net.kill(SOURCE);
     net.ok(HEIR, ask());
     let refused = net.command(TARGET, claim(), CommandFacts::default()).unwrap_err();
-    assert!(refused.contains("have been told"), "{refused}");
+    assert!(refused.contains("claim was cancelled"), "{refused}");
     // They come anew, by another word.
     net.run_until("it has failed", |net| net.node(TARGET).peers[&owner].failed());
     net.start(SOURCE);
     net.run_until("it is back", |net| !net.node(TARGET).peers[&owner].failed());
     net.ok(TARGET, ClusterCommand::Transit { slots: moving(), change: TransitChange::Stray });
     net.ok(TARGET, claim());
-    assert!(net.command(HEIR, ask(), CommandFacts::default()).unwrap_err().contains("taken"));
+    assert!(net.command(HEIR, ask(), CommandFacts::default()).unwrap_err().contains("claimed"));
     net.kill(TARGET);
     assert!(net.command(HEIR, ask(), CommandFacts::default()).is_err());
     net.run(2);

@@ -348,7 +348,7 @@ fn a_claim_that_comes_later_than_its_owner_allows_is_refused() {
     let (slots, from) = (SlotSet::from_ranges(&[(0, 9)]), net.id(0));
     let late = ClusterCommand::ClaimSlots { slots, from, epoch_max: 2 };
     let refused = net.command(1, late, CommandFacts::default()).unwrap_err();
-    assert!(refused.contains("too late"), "{refused}");
+    assert!(refused.contains("higher than the source allows"), "{refused}");
     assert_eq!(net.node(1).owner(Slot(0)), Some(from));
 }
 

@@ -87,7 +87,7 @@ impl BatchLine {
 
     /// Reads a line that begins with [`START`], its end included.
     pub fn parse(line: &[u8]) -> Result<Self, BadCommand> {
-        const BAD: BadCommand = BadCommand("the line of a batch is damaged");
+        const BAD: BadCommand = BadCommand("a batch header is corrupt");
         let line = line.strip_suffix(b"\r\n").ok_or(BAD)?;
         let (said, sum) =
             line.split_at_checked(line.len().saturating_sub(SUM_DIGITS)).ok_or(BAD)?;

@@ -81,7 +81,7 @@ impl<'a> Cursor<'a> {
             1 => Length::Plain(u64::from(low) << 8 | u64::from(self.byte()?)),
             2 if first == 0x80 => Length::Plain(u64::from(u32::from_be_bytes(self.array()?))),
             2 if first == 0x81 => Length::Plain(u64::from_be_bytes(self.array()?)),
-            2 => return damaged("there is no such length encoding"),
+            2 => return damaged("unknown length encoding"),
             _ => Length::Special(low),
         })
     }
@@ -89,7 +89,7 @@ impl<'a> Cursor<'a> {
     pub(crate) fn length(&mut self) -> Result<u64, Stop> {
         match self.length_or_special()? {
             Length::Plain(length) => Ok(length),
-            Length::Special(_) => damaged("a string stands where a length must"),
+            Length::Special(_) => damaged("expected a length, found an encoded string"),
         }
     }
 
@@ -106,9 +106,9 @@ impl<'a> Cursor<'a> {
                 let packed = self.take(packed)?;
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
                 lzf::decompress(packed, length)
-                    .map_err(|_| Stop::Bad(Problem::Damaged("a compressed string is damaged")))
+                    .map_err(|_| Stop::Bad(Problem::Damaged("a compressed string is corrupt")))
             }
-            Length::Special(_) => damaged("there is no such string encoding"),
+            Length::Special(_) => damaged("unknown string encoding"),
         }
     }
 }

@@ -26,7 +26,7 @@ const LONG_BYTES: u64 = 64 << 10;
 /// takes memory.
 const SEEN_PART: u64 = 8;
 
-const TWICE: &str = "a hash has a field twice";
+const TWICE: &str = "duplicate hash field";
 
 /// A value of which the first bytes were read.
 pub(crate) enum Begun {
@@ -225,10 +225,10 @@ fn add_node(
             let container = cursor.length()?;
             let node = cursor.string()?;
             match container {
-                NODE_PLAIN if node.is_empty() => return damaged("a node of a list is empty"),
+                NODE_PLAIN if node.is_empty() => return damaged("empty quicklist node"),
                 NODE_PLAIN => vec![node],
                 NODE_PACKED => listpack_elements(&node).map_err(Stop::Bad)?,
-                _ => return damaged("there is no such quicklist node"),
+                _ => return damaged("unknown quicklist node type"),
             }
         }
         _ => vec![cursor.string()?],
@@ -238,7 +238,7 @@ fn add_node(
 }
 
 fn add_member(set: &mut Set, member: &[u8], limits: &Limits) -> Result<(), Stop> {
-    if set.insert(member, limits) { Ok(()) } else { damaged("a set has a member twice") }
+    if set.insert(member, limits) { Ok(()) } else { damaged("duplicate set member") }
 }
 
 fn list(elements: Vec<Vec<u8>>, limits: &Limits) -> Result<Value, Stop> {
@@ -272,12 +272,12 @@ fn hash(elements: Vec<Vec<u8>>, twice: &'static str, limits: &Limits) -> Result<
 }
 
 fn intset_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    let numbers = IntSet::read(bytes).map_err(|_| Problem::Damaged("an intset is damaged"))?;
+    let numbers = IntSet::read(bytes).map_err(|_| Problem::Damaged("an intset is corrupt"))?;
     Ok(numbers.iter().map(|number| IntText::new(number).to_vec()).collect())
 }
 
 fn listpack_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    const BAD: Problem = Problem::Damaged("a listpack is damaged");
+    const BAD: Problem = Problem::Damaged("a listpack is corrupt");
     let elements = listpack::read(bytes).map_err(|_| BAD)?;
     elements.map(|element| element.map(|e| e.to_vec()).map_err(|_| BAD)).collect()
 }

@@ -20,7 +20,7 @@ fn whole<T>(result: Result<T, Stop>, what: &'static str) -> Result<T, Problem> {
 
 /// The elements of a ziplist.
 pub(crate) fn ziplist(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    whole(ziplist_elements(bytes), "a ziplist ends too early")
+    whole(ziplist_elements(bytes), "a ziplist is truncated")
 }
 
 fn ziplist_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
@@ -40,16 +40,16 @@ fn ziplist_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
         };
         // Each entry knows how long the one before it is, for those who walk backwards.
         if before != start - last {
-            return damaged("a ziplist's entries do not lie side by side");
+            return damaged("a ziplist's entries are not contiguous");
         }
         elements.push(ziplist_element(&mut cursor)?);
         (last, start) = (start, cursor.at());
     }
     if tail != last {
-        return damaged("a ziplist's last entry is not where it says");
+        return damaged("a ziplist's tail offset is wrong");
     }
     if !cursor.is_at_end() || (count != u16::MAX && elements.len() != count as usize) {
-        return damaged("a ziplist has not as many elements as it says");
+        return damaged("a ziplist's element count is wrong");
     }
     Ok(elements)
 }
@@ -76,14 +76,14 @@ fn ziplist_element(cursor: &mut Cursor<'_>) -> Result<Vec<u8>, Stop> {
         }
         0xfe => i64::from(i8::from_le_bytes(cursor.array()?)),
         0xf1..=0xfd => i64::from(encoding & 0x0f) - 1,
-        _ => return damaged("there is no such ziplist encoding"),
+        _ => return damaged("unknown ziplist encoding"),
     };
     Ok(number.to_string().into_bytes())
 }
 
 /// The fields and values of a zipmap, in turn.
 pub(crate) fn zipmap(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
-    whole(zipmap_elements(bytes), "a zipmap ends too early")
+    whole(zipmap_elements(bytes), "a zipmap is truncated")
 }
 
 fn zipmap_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
@@ -102,13 +102,13 @@ fn zipmap_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Stop> {
         elements.push(cursor.take(length)?.to_vec());
         cursor.take(u64::from(free))?;
     }
-    if cursor.is_at_end() { Ok(elements) } else { damaged("a zipmap goes on after its end mark") }
+    if cursor.is_at_end() { Ok(elements) } else { damaged("data follows a zipmap's terminator") }
 }
 
 fn zipmap_length(first: u8, cursor: &mut Cursor<'_>) -> Result<u64, Stop> {
     match first {
         254 => match u32::from_le_bytes(cursor.array()?) {
-            0..254 => damaged("a zipmap tells a short length in the long form"),
+            0..254 => damaged("a zipmap encodes a short length in the long form"),
             long => Ok(u64::from(long)),
         },
         END => damaged("a zipmap ends between field and value"),

@@ -66,7 +66,7 @@ pub fn with_right_sum(payload: &[u8]) -> Vec<u8> {
 
 /// A library in the format of a release candidate of Redis 7, which nobody has written since.
 pub(super) const EARLY_LIBRARY: Problem =
-    Problem::Content("a function library in the format from before Redis 7.0");
+    Problem::Content("a function library in the pre-release format of Redis 7.0");
 
 /// A payload of libraries.
 pub fn libraries_payload<S: AsRef<[u8]>>(

@@ -230,7 +230,7 @@ impl Reader {
             }
             opcode::SELECT_DB => {
                 self.ahead.db = u32::try_from(cursor.length()?)
-                    .map_err(|_| Stop::Bad(Problem::Damaged("no such database")))?;
+                    .map_err(|_| Stop::Bad(Problem::Damaged("invalid database number")))?;
             }
             opcode::EXPIRE_MS => {
                 self.ahead.expires_at_ms = Some(expiry(i64::from_le_bytes(cursor.array()?)));
@@ -258,7 +258,7 @@ impl Reader {
             }
             opcode::FUNCTION => item = Some(Item::Library(cursor.string()?)),
             opcode::FUNCTION_BEFORE_7 => return Err(Stop::Bad(EARLY_LIBRARY)),
-            opcode::MODULE_AUX => return Err(Stop::Bad(Problem::Content("what a module keeps"))),
+            opcode::MODULE_AUX => return Err(Stop::Bad(Problem::Content("module auxiliary data"))),
             opcode::END => return self.end(),
             code => {
                 let key = cursor.string()?;

@@ -43,7 +43,7 @@ pub(super) fn add(
     }
     match set.set(member, score, limits) {
         None => Ok(()),
-        Some(_) => damaged("a sorted set has a member twice"),
+        Some(_) => damaged("duplicate sorted set member"),
     }
 }
 

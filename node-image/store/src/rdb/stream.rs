@@ -177,7 +177,7 @@ impl PartialStream {
         }
         self.groups_left = cursor.length()?;
         if len != log.len() {
-            return damaged("a stream has another length than it says");
+            return damaged("a stream's length does not match its entries");
         }
         if last_id < log.last_id {
             return damaged("a stream has entries above its last id");
@@ -209,7 +209,7 @@ impl PartialStream {
         let deliveries = cursor.length()?;
         match self.unowned.insert(id, (delivered_ms, deliveries)) {
             None => Ok(()),
-            Some(_) => damaged("an entry is pending twice in a group"),
+            Some(_) => damaged("duplicate pending entry in a consumer group"),
         }
     }
 
@@ -236,7 +236,7 @@ impl PartialStream {
         let Some((delivered_ms, deliveries)) = self.unowned.remove(id) else {
             return damaged(match self.group.pending().get(id) {
                 Some(_) => "Stream consumer PEL entry already has a consumer assigned",
-                None => "an entry is pending with a consumer and not with its group",
+                None => "a consumer's pending entry is missing from its group",
             });
         };
         self.group.assign(id, &self.consumer, delivered_ms, deliveries);
@@ -245,13 +245,13 @@ impl PartialStream {
 
     fn end_group(&mut self) -> Result<(), Stop> {
         if !self.unowned.is_empty() {
-            return damaged("an entry is pending with no consumer");
+            return damaged("a pending entry has no consumer");
         }
         let group = std::mem::take(&mut self.group);
         if self.stream.groups.add(&self.group_name, group) {
             Ok(())
         } else {
-            damaged("a stream has a group twice")
+            damaged("duplicate consumer group")
         }
     }
 }

@@ -384,11 +384,14 @@ fn what_we_cannot_hold_is_an_error_with_key_and_type() {
     assert_eq!(
         error.to_string(),
         "failed to read RDB at offset 9, key 'board': \
-         this node cannot hold a module value (RDB type 7)"
+         unsupported value type: module value (RDB type 7)"
     );
     let bytes = snapshot_of("REDIS0010", b"\xf6\x03abc\x03LUA\x00\x03abc");
     let error = read_all(&bytes, 64).unwrap_err().to_string();
-    assert!(error.ends_with("a function library in the format from before Redis 7.0"), "{error}");
+    assert!(
+        error.ends_with("a function library in the pre-release format of Redis 7.0"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -461,7 +464,7 @@ fn a_length_of_an_exabyte_only_waits() {
 fn a_hash_with_a_field_twice_is_damaged() {
     let bytes = snapshot_of("REDIS0010", b"\x04\x01h\x02\x01f\x01a\x01f\x01b");
     let problem = read_all(&bytes, 64).unwrap_err().problem;
-    assert_eq!(problem, Problem::Damaged("a hash has a field twice"));
+    assert_eq!(problem, Problem::Damaged("duplicate hash field"));
 }
 
 #[test]

@@ -247,21 +247,21 @@ impl Node {
             write_entry(&mut row, canonical(next_element(&mut elements)?));
         }
         if next_number(&mut elements)? != 0 {
-            return Err(BadNode("a node's fields have no end"));
+            return Err(BadNode("a stream node's field list is not terminated"));
         }
         let mut node = Self::with_fields(row, field_count);
         let mut last = after;
         while let Some(flags) = elements.next() {
             let (id, is_live) = node.copy_entry(base, flags?, &mut elements)?;
             if last.is_some_and(|last| last >= id) || id == StreamId::MIN {
-                return Err(BadNode("ids of entries do not grow"));
+                return Err(BadNode("stream entry ids are not increasing"));
             }
             last = Some(id);
             node.last_id = id;
             *if is_live { &mut node.live } else { &mut node.deleted } += 1;
         }
         if (node.live, node.deleted) != (live, deleted) || live + deleted == 0 {
-            return Err(BadNode("a node has other entries than it says"));
+            return Err(BadNode("a stream node's entry count is wrong"));
         }
         Ok(node)
     }
@@ -293,7 +293,7 @@ impl Node {
             write_entry(row, canonical(next_element(elements)?));
         }
         if next_count(elements)? != told as u64 {
-            return Err(BadNode("an entry has other elements than it says"));
+            return Err(BadNode("a stream entry's element count is wrong"));
         }
         push_number(row, told as i64);
         self.elements += told + 1;
@@ -319,7 +319,7 @@ pub(crate) struct BadNode(pub(crate) &'static str);
 
 impl From<Damaged> for BadNode {
     fn from(_: Damaged) -> Self {
-        BadNode("a listpack is damaged")
+        BadNode("a listpack is corrupt")
     }
 }
 
@@ -338,7 +338,7 @@ fn canonical(element: Element<'_>) -> Element<'_> {
 fn number(element: Element<'_>) -> Result<i64, BadNode> {
     match canonical(element) {
         Element::Integer(number) => Ok(number),
-        Element::Bytes(_) => Err(BadNode("text stands where a number must")),
+        Element::Bytes(_) => Err(BadNode("expected a number, found text")),
     }
 }
 

@@ -17,10 +17,10 @@ use super::{Packet, extension};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// It does not begin with `RCmb`.
-    #[error("failed to read a frame: it does not begin with RCmb")]
+    #[error("failed to read a frame: missing RCmb signature")]
     Signature,
     /// The length is shorter than any frame's or longer than we take.
-    #[error("failed to read a frame: its length is {0} bytes")]
+    #[error("failed to read a frame: invalid length of {0} bytes")]
     Length(u32),
 }
 
@@ -28,16 +28,16 @@ pub enum FrameError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Another protocol version.
-    #[error("failed to decode a packet: its version is {0}")]
+    #[error("failed to decode a packet: unsupported version {0}")]
     Version(u16),
     /// A type that we do not know.
-    #[error("failed to decode a packet: its type is {0}")]
+    #[error("failed to decode a packet: unknown type {0}")]
     Type(u16),
     /// Shorter or longer than its type and counts say.
     #[error("failed to decode a packet: its length does not match its content")]
     Length,
     /// A field that cannot be.
-    #[error("failed to decode a packet: its field {0} makes no sense")]
+    #[error("failed to decode a packet: invalid {0} field")]
     Field(&'static str),
 }
 

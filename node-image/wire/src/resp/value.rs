@@ -103,7 +103,7 @@ impl<'a> Reader<'a> {
         let rest = self.buffer.get(self.at..).unwrap_or_default();
         let Some(end) = rest.windows(2).position(|pair| pair == b"\r\n") else {
             if rest.len() > LINE_BYTES_MAX {
-                return error("too long line in a reply");
+                return error("line too long in a reply");
             }
             return Ok(None);
         };
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
 
     fn value(&mut self, depth: usize) -> Result<Option<Value>, ProtocolError> {
         if depth > DEPTH_MAX {
-            return error("too deeply nested reply");
+            return error("reply nested too deeply");
         }
         let Some(line) = self.line()? else { return Ok(None) };
         let Some((kind, text)) = line.split_first() else { return error("empty reply") };
@@ -126,14 +126,14 @@ impl<'a> Reader<'a> {
             b'#' => match text {
                 b"t" => Value::Boolean(true),
                 b"f" => Value::Boolean(false),
-                _ => return error("a boolean that is neither true nor false"),
+                _ => return error("invalid boolean in a reply"),
             },
             b',' => Value::Double(double(text)?),
             b'$' | b'=' | b'!' => return self.bulk(*kind, number(text)?),
             b'*' | b'~' | b'>' | b'%' | b'|' => {
                 return self.aggregate(*kind, number(text)?, depth);
             }
-            other => return error(&format!("unknown type '{}' of a reply", other.escape_ascii())),
+            other => return error(&format!("unknown reply type '{}'", other.escape_ascii())),
         }))
     }
 
@@ -194,7 +194,7 @@ impl<'a> Reader<'a> {
 
 fn number(text: &[u8]) -> Result<i64, ProtocolError> {
     let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    number.map_or_else(|| error("a number that is none in a reply"), Ok)
+    number.map_or_else(|| error("invalid integer in a reply"), Ok)
 }
 
 fn double(text: &[u8]) -> Result<f64, ProtocolError> {
@@ -204,7 +204,7 @@ fn double(text: &[u8]) -> Result<f64, ProtocolError> {
         b"nan" => Ok(f64::NAN),
         _ => {
             let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-            number.map_or_else(|| error("a double that is none in a reply"), Ok)
+            number.map_or_else(|| error("invalid double in a reply"), Ok)
         }
     }
 }
