@@ -8,4 +8,5 @@ mod conditions;
 mod crd;
 mod crd_reference;
 mod files;
+mod manual;
 mod metrics;
