@@ -1,4 +1,4 @@
-//! Rules on single files: headers, lengths, names, leftovers. The numbers are docs/style.md's.
+//! Rules on single files: headers, lengths, names, leftovers. See docs/development/style.md.
 
 use crate::sources::{Source, tracked};
 
