@@ -1,7 +1,9 @@
 //! The chart renders with any values and passes `helm test`. An upgrade updates the CRD and
-//! restarts no node. The samples become Ready, and checkov has no findings.
+//! restarts no node, and the nodes then roll to the new image without losing a write. The samples
+//! become Ready, and checkov has no findings.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use holdfast_e2e::world::{OPERATORS, PATIENCE, helm, manifest, required_program, run};
 use holdfast_e2e::{Load, World, in_repository, other_tag};
@@ -32,8 +34,8 @@ fn every_combination_of_values_renders_and_the_default_stays_in_its_namespace() 
     world.end();
 }
 
-/// `HOLDFAST_E2E_OTHER_CHART` names the chart that goes with the other images. Without it, it is
-/// this one with a definition that lacks a field.
+/// `HOLDFAST_E2E_OTHER_CHART` names the chart that goes with the other images, such as an earlier
+/// release's (see tests/compat/release). Without it, it is this one with a CRD that lacks a field.
 #[test]
 #[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn an_upgrade_brings_the_definition_and_restarts_no_node() {
@@ -55,8 +57,11 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
     };
     let former = install(&former, &other_tag());
     world.create("cache", "shards: 3");
-    let (before, load) = (world.pods("cache"), Load::start(&world, "cache", 3));
-    let present = install(&chart, values["image"]["tag"].as_str().unwrap());
+    world.create("durable", "shards: 1\nstorage: {size: 1Gi}\npersistence: {mode: aof}");
+    let clusters = [("cache", 3), ("durable", 1)]
+        .map(|(name, shards)| (name, world.pods(name), Load::start(&world, name, shards)));
+    let tag = values["image"]["tag"].as_str().unwrap();
+    let present = install(&chart, tag);
     let is_made_up = std::env::var_os("HOLDFAST_E2E_OTHER_CHART").is_none();
     assert!(!(is_made_up && former.contains(" maxParallelShards:")));
     assert!(present.contains(" maxParallelShards:"));
@@ -65,10 +70,27 @@ fn an_upgrade_brings_the_definition_and_restarts_no_node() {
         world.object("cache")?["status"].get("newerNodeImage").map(drop)
     });
     world.change("cache", json!({"update": {"maxParallelShards": 2}}));
-    assert_eq!(world.pods("cache"), before);
-    assert!(before.iter().all(|pod| world.restarts_of(&pod.name) == 0));
-    load.finish(&world, "cache", &[]).assert_unharmed();
+    for (name, before, _) in &clusters {
+        assert_eq!(&world.pods(name), before);
+        assert!(before.iter().all(|pod| world.restarts_of(&pod.name) == 0));
+        assert_nodes_run(&world, name, &other_tag());
+    }
+    for (name, _, load) in clusters {
+        world.change(name, json!({"image": {"tag": tag}}));
+        assert_nodes_run(&world, name, tag);
+        let rolled = Instant::now();
+        world.wait("the new nodes take writes", PATIENCE, || {
+            load.has_written_since(rolled).then_some(())
+        });
+        load.finish(&world, name, &[]).assert_unharmed();
+    }
     world.end();
+}
+
+fn assert_nodes_run(world: &World, cluster: &str, tag: &str) {
+    let selector = format!("--selector=holdfast.dev/cluster={cluster}");
+    let images = world.kubectl(&["get", "pods", &selector, "-o=jsonpath={..containers[0].image}"]);
+    assert!(images.split(' ').all(|image| image.ends_with(&format!(":{tag}"))), "{images}");
 }
 
 #[test]
