@@ -39,7 +39,7 @@ pub use crate::compat::act::*;
 #[derive(Debug, thiserror::Error)]
 pub enum ActError {
     /// The Lease may be somebody else's by now.
-    #[error("the right to lead has run out")]
+    #[error("the leader Lease has expired")]
     NotLeading,
     /// The API server refused, or its answer did not come.
     #[error("failed to {what}: {source}")]
@@ -59,7 +59,7 @@ pub enum ActError {
         add_on: &'static str,
     },
     /// The API server did not answer in time.
-    #[error("failed to {what}: no answer in time")]
+    #[error("failed to {what}: timed out")]
     Deadline {
         /// The effect in words.
         what: String,
@@ -83,13 +83,13 @@ pub enum ActError {
         source: LeaseError,
     },
     /// The pod that the effect is meant for is not among those observed, or has no address.
-    #[error("failed to {what}: no address, or no password for its control port")]
+    #[error("failed to {what}: the pod's IP address or the control port password is missing")]
     Unreachable {
         /// The effect in words.
         what: String,
     },
     /// The system gave no random bytes.
-    #[error("failed to {what}: no random bytes: {reason}")]
+    #[error("failed to {what}: the random number generator failed: {reason}")]
     NoRandomness {
         /// The effect in words.
         what: String,
@@ -108,11 +108,13 @@ impl ActError {
             },
             Self::Node { source, .. } => source.to_string(),
             Self::Token { source, .. } => source.to_string(),
-            Self::Deadline { .. } => "no answer in time".to_owned(),
+            Self::Deadline { .. } => "timed out".to_owned(),
             Self::Unreachable { .. } => {
-                "no address, or no password for its control port".to_owned()
+                "the pod's IP address or the control port password is missing".to_owned()
             }
-            Self::NoRandomness { reason, .. } => format!("no random bytes: {reason}"),
+            Self::NoRandomness { reason, .. } => {
+                format!("the random number generator failed: {reason}")
+            }
             Self::NotInstalled { add_on, .. } => format!("{add_on} is not installed"),
             Self::NotLeading => self.to_string(),
         }
@@ -200,7 +202,7 @@ async fn perform_on_target(
             continue;
         }
         if is_dumb {
-            failed.push((index, "the node did not answer just now".to_owned()));
+            failed.push((index, "skipped because the node just failed to respond".to_owned()));
             continue;
         }
         if let Err(e) = perform(ctx, observation, &effect).await {
@@ -230,7 +232,7 @@ pub async fn publish(
     count_losses(ctx, observation, done);
     for event in report.events {
         if let Err(e) = perform(ctx, observation, &Effect::Publish(event)).await {
-            tracing::warn!(error = %e, "An event could not be published.");
+            tracing::warn!(error = %e, "Failed to publish an event.");
         }
     }
     let stands = ctx
@@ -307,7 +309,7 @@ async fn perform(
             tracing::debug!(namespace, cluster, "Done: {}.", effect.in_prose());
         }
         (Ok(()), _) => tracing::info!(namespace, cluster, "Done: {}.", effect.in_prose()),
-        (Err(e), _) => tracing::warn!(namespace, cluster, error = %e, "An effect failed."),
+        (Err(e), _) => tracing::warn!(namespace, cluster, error = %e, "An action failed."),
     }
     let labels = EffectLabels {
         effect: effect.name().to_owned(),

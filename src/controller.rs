@@ -112,7 +112,10 @@ pub async fn run(
             leadership = lease::acquire(&client, &options.lease) => Arc::new(leadership),
             _ = stopped.wait_for(|stop| *stop) => break,
         };
-        tracing::info!(identity = options.lease.identity, "This operator leads.");
+        tracing::info!(
+            identity = options.lease.identity,
+            "Acquired the Lease; this operator is now the leader."
+        );
         metrics.leader.set(1);
         let ended = tokio::select! {
             why = leadership.keep() => Some(why),
@@ -123,7 +126,7 @@ pub async fn run(
         // Another one knows better from now on.
         metrics.forget_all();
         match ended {
-            Some(why) => tracing::warn!(error = %why, "This operator no longer leads."),
+            Some(why) => tracing::warn!(error = %why, "This operator is no longer the leader."),
             None => release_lease(&leadership).await,
         }
     }
@@ -133,9 +136,9 @@ pub async fn run(
 
 async fn release_lease(leadership: &lease::Leadership) {
     match tokio::time::timeout(RELEASE_DEADLINE, leadership.release()).await {
-        Ok(Ok(())) => tracing::info!("The Lease was given back."),
-        Ok(Err(e)) => tracing::warn!(error = %e, "The Lease could not be given back."),
-        Err(_) => tracing::warn!("The Lease could not be given back in time."),
+        Ok(Ok(())) => tracing::info!("Released the Lease."),
+        Ok(Err(e)) => tracing::warn!(error = %e, "Failed to release the Lease."),
+        Err(_) => tracing::warn!("Timed out releasing the Lease."),
     }
 }
 
@@ -169,7 +172,7 @@ async fn lead(
     tokio::select! {
         () = clusters::reconcile_all(&ctx, &lists, woken) => {}
         _ = watches.join_next() => {
-            tracing::error!("A watch has ended, which it never should; starting anew.");
+            tracing::error!("A watch ended unexpectedly; restarting it.");
         }
     }
 }

@@ -52,13 +52,13 @@ const SAVE_PERIOD: Duration = Duration::from_secs(1);
 /// Arguments of `holdfast local`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct LocalArgs {
-    /// Manifests to apply at the start.
+    /// Manifests to apply at startup.
     pub manifests: Vec<PathBuf>,
-    /// Folder for the kubeconfig and the nodes' data; a later start with it goes on where this
-    /// one ended. Default: a temporary folder that is removed at the end.
+    /// Directory for the kubeconfig and the nodes' data. A later run with the same directory
+    /// resumes from it. Defaults to a temporary directory that is removed on exit.
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Port of the API on 127.0.0.1; 0 takes a free one.
+    /// Port of the embedded API on 127.0.0.1. 0 picks a free port.
     #[arg(long, default_value_t = 0)]
     pub port: u16,
 }
@@ -84,7 +84,7 @@ pub enum LocalError {
         what: String,
     },
     /// Certificate or token could not be made.
-    #[error("failed to make credentials: {0}")]
+    #[error("failed to generate credentials: {0}")]
     Credentials(String),
     /// The embedded API could not be set up.
     #[error("failed to set up the embedded API: {0}")]
@@ -131,7 +131,7 @@ pub async fn run(args: LocalArgs) -> Result<(), LocalError> {
     outcome?;
     match ended {
         Ok(ended) => Ok(ended?),
-        Err(e) => Err(LocalError::Client(format!("the operator broke: {e}"))),
+        Err(e) => Err(LocalError::Client(format!("the operator failed: {e}"))),
     }
 }
 
@@ -230,7 +230,7 @@ impl Folder {
         if self.temporary
             && let Err(e) = fs::remove_dir_all(&self.path)
         {
-            tracing::warn!(error = %e, "The temporary folder stays.");
+            tracing::warn!(error = %e, "Failed to remove the temporary directory.");
         }
     }
 }
@@ -298,7 +298,7 @@ impl Kubernetes {
     pub async fn stop(self, folder: &Folder) {
         self.stop_kubelet.send_replace(true);
         if let Err(e) = self.kubelet.await {
-            tracing::error!(error = %e, "The embedded kubelet broke.");
+            tracing::error!(error = %e, "The embedded kubelet failed.");
         }
         for task in self.tasks {
             task.abort();

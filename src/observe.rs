@@ -75,7 +75,7 @@ pub enum ObserveError {
         source: Box<::kube::Error>,
     },
     /// The API server did not answer.
-    #[error("failed to read {what}: no answer in time")]
+    #[error("failed to read {what}: timed out")]
     Deadline {
         /// What was asked for.
         what: String,

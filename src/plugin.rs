@@ -28,9 +28,9 @@ use serde::Deserialize;
 use crate::api::{LABEL_CLUSTER, RebalancePolicy, RedisCluster, RedisClusterSpec};
 use crate::runtime::terminal::exit_code;
 
-/// Looks after the RedisClusters of a Kubernetes.
+/// Manage Holdfast RedisClusters.
 #[derive(Parser)]
-#[command(name = "kubectl-holdfast", bin_name = "kubectl holdfast", version, about)]
+#[command(name = "kubectl-holdfast", bin_name = "kubectl holdfast", version)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -40,133 +40,134 @@ struct Cli {
 
 #[derive(Args)]
 struct GlobalOptions {
-    /// Namespace; default: the one of the kubeconfig's context.
+    /// Namespace of the cluster. Defaults to the namespace of the kubeconfig context.
     #[arg(short, long, global = true)]
     namespace: Option<String>,
-    /// Context of the kubeconfig; default: the current one.
+    /// Kubeconfig context to use. Defaults to the current context.
     #[arg(long, global = true)]
     context: Option<String>,
-    /// Shape of the answer.
+    /// Output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// For people.
+    /// Human-readable text.
     Table,
-    /// For programs.
+    /// JSON.
     Json,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// How clusters are, in a few lines; one that is named with its shards.
+    /// Show cluster status. Name a cluster to see its shards.
     Status {
-        /// Name of a cluster; all of the namespace without one.
+        /// Name of the cluster. Without it, all clusters in the namespace are listed.
         name: Option<String>,
-        /// The clusters of all namespaces.
+        /// List the clusters in all namespaces.
         #[arg(short = 'A', long, conflicts_with = "name")]
         all_namespaces: bool,
-        /// Every shard, replica and condition.
+        /// Show all conditions and slot ranges.
         #[arg(short, long)]
         verbose: bool,
     },
-    /// What a change would do: slots and bytes that move, pods that come, go and are replaced.
+    /// Preview a change: slots and bytes to move, and pods to add, remove or replace.
     Plan {
         /// Name of the cluster.
         name: String,
-        /// A manifest with the next spec, as `kubectl apply` would take it.
+        /// Manifest with the new spec, as you would pass to `kubectl apply`.
         #[arg(short, long, value_name = "FILE")]
         filename: Option<PathBuf>,
-        /// Number of shards; default: as it is.
+        /// New number of shards.
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=250))]
         shards: Option<u16>,
-        /// Replicas of each primary; default: as it is.
+        /// New number of replicas per shard.
         #[arg(long, value_parser = clap::value_parser!(u8).range(0..=5))]
         replicas: Option<u8>,
     },
-    /// Makes a pod the primary of its shard; no write is lost.
+    /// Make a replica the primary of its shard, without losing writes.
     Failover {
         /// Name of the cluster.
         name: String,
-        /// Name of the pod, for example cache-0-1.
+        /// Pod to promote, for example cache-0-1.
         pod: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Replaces every pod, one at a time, primaries last.
+    /// Run a rolling restart, replicas first. It also applies the operator's default node image.
     Restart {
         /// Name of the cluster.
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Lets primaries hand over for the update that waits for it (update.primary: Supervised).
+    /// Approve the switchovers of a pending update (`spec.update.primary: Supervised`).
     Approve {
         /// Name of the cluster.
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Keeps a pod as it is, to look at it: it is not replaced or removed, and leads no shard.
+    /// Fence a pod for debugging: it is not replaced or removed, and gives up the primary role.
     Fence {
         /// Name of the cluster.
         name: String,
-        /// Name of the pod, for example cache-0-1.
+        /// Pod to fence, for example cache-0-1.
         pod: String,
     },
-    /// Lets the operator look after a pod again.
+    /// Return a fenced pod to the operator's control.
     Unfence {
         /// Name of the cluster.
         name: String,
-        /// Name of the pod.
+        /// Pod to unfence.
         pod: String,
     },
-    /// Gives every shard an even share of the slots, whatever spec.rebalance says.
+    /// Distribute the slots evenly, regardless of the rebalance policy and tolerance.
     Rebalance {
         /// Name of the cluster.
         name: String,
-        /// Only tells what would move.
+        /// Only show what would move.
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         wait: Wait,
     },
-    /// What the nodes say, in one stream.
+    /// Print the merged logs of all nodes.
     Logs {
         /// Name of the cluster.
         name: String,
         #[command(flatten)]
         options: logs::LogOptions,
     },
-    /// A prompt at a node, or one command; finds the node of a key by itself.
+    /// Open an interactive client on a node, or run one command. Redirects are followed.
     Cli {
         /// Name of the cluster.
         name: String,
-        /// Pod to begin at; default: the first shard's primary.
+        /// Pod to connect to. Defaults to the first shard's primary.
         #[arg(long)]
         pod: Option<String>,
-        /// A command and its words, for example `-- GET greeting`.
-        #[arg(last = true)]
+        /// Command to run, for example `-- GET greeting`.
+        #[arg(last = true, value_name = "COMMAND")]
         words: Vec<String>,
     },
-    /// Keeps the operator from changing anything. Failures are not mended meanwhile.
+    /// Pause reconciliation. The operator applies no changes and repairs no failures.
     Pause {
         /// Name of the cluster.
         name: String,
     },
-    /// Lets the operator work again.
+    /// Resume reconciliation.
     Resume {
         /// Name of the cluster.
         name: String,
     },
-    /// Asks every node for its own view of the cluster, and tells where they differ.
+    /// Compare every node's view of the cluster and report differences.
     Verify {
         /// Name of the cluster.
         #[arg(required_unless_present = "address")]
         name: Option<String>,
-        /// Any node of any Redis Cluster, HOST:PORT; its password is read from REDISCLI_AUTH.
+        /// Check any Redis Cluster, starting from this node. The password is read from
+        /// REDISCLI_AUTH.
         #[arg(long, conflicts_with = "name", value_name = "HOST:PORT")]
         address: Option<String>,
         #[command(flatten)]
@@ -176,7 +177,7 @@ enum Command {
 
 #[derive(Args)]
 struct Wait {
-    /// Seconds until this program no longer waits for the end; 0: not at all.
+    /// Seconds to wait for the operation to finish. 0 returns immediately.
     #[arg(long, default_value_t = 600)]
     timeout: u64,
 }
@@ -191,7 +192,7 @@ impl Wait {
 #[derive(Debug, thiserror::Error)]
 enum PluginError {
     /// No way to the API server.
-    #[error("failed to find the Kubernetes API: {0}")]
+    #[error("failed to load the Kubernetes client configuration: {0}")]
     Config(String),
     /// The API server refused or did not answer.
     #[error("failed to {what}: {source}")]
@@ -243,7 +244,7 @@ impl Session {
     }
 
     async fn cluster(&self, name: &str) -> Result<RedisCluster, PluginError> {
-        let what = format!("read the RedisCluster {name} of namespace {}", self.namespace);
+        let what = format!("read RedisCluster {name} in namespace {}", self.namespace);
         self.clusters().get(name).await.map_err(api_error(what))
     }
 
@@ -364,7 +365,7 @@ fn spec_in(path: &Path, name: &str) -> Result<RedisClusterSpec, PluginError> {
             return spec.map_err(|e| failed(format!("in its spec, {e}")));
         }
     }
-    Err(failed(format!("it has no RedisCluster {name}")))
+    Err(failed(format!("it contains no RedisCluster named {name}")))
 }
 
 async fn show_status(
@@ -386,7 +387,7 @@ async fn show_status(
     session.print(&found, || {
         if found.is_empty() {
             let place = if all_namespaces { "any namespace" } else { &session.namespace };
-            return format!("There is no RedisCluster in {place}.\n");
+            return format!("No RedisClusters found in {place}.\n");
         }
         if verbose {
             let whole = |cluster| status::whole(cluster, true, session.colours);

@@ -345,7 +345,7 @@ fn resources(path: &str, wish: &Resources, faults: &mut Faults) -> [BTreeMap<Str
     for (resource, request) in &requests {
         let limit = limits.get(resource).and_then(|limit| quantity::thousandths(limit));
         if limit.is_some() && quantity::thousandths(request) > limit {
-            faults.add(format!("{path}.requests.{resource}"), "must not be above its limit");
+            faults.add(format!("{path}.requests.{resource}"), "must not exceed the limit");
         }
     }
     sizes::check_memory_limit(path, &limits, faults);
@@ -377,11 +377,17 @@ fn check_users(users: &[User], faults: &mut Faults) {
         let path = format!("spec.auth.users[{at}]");
         let is_name = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
         if user.name.is_empty() || !user.name.chars().all(is_name) {
-            faults.add(format!("{path}.name"), "has letters, digits, dots, dashes and underscores");
+            faults.add(
+                format!("{path}.name"),
+                "must contain only letters, digits, dots, dashes and underscores",
+            );
         } else if user.name == "default" {
-            faults.add(format!("{path}.name"), "default is described by spec.auth.defaultUser");
+            faults.add(
+                format!("{path}.name"),
+                "must not be default; configure that user in spec.auth.defaultUser",
+            );
         } else if users.iter().take(at).any(|other| other.name == user.name) {
-            faults.add(format!("{path}.name"), format!("there is another {:?}", user.name));
+            faults.add(format!("{path}.name"), format!("duplicate user name {:?}", user.name));
         }
         let is_password = |rule: &str| {
             rule.starts_with(['>', '<', '#', '!'])
@@ -395,8 +401,8 @@ fn check_users(users: &[User], faults: &mut Faults) {
             // What stands behind the sign may be a password: it is not repeated.
             let rule: String = rule.chars().take(1).collect();
             let why = format!(
-                "a rule that begins with {rule:?} is about passwords, which come from \
-                               passwordSecretRefs"
+                "the rule that starts with {rule:?} changes passwords; use passwordSecretRefs \
+                 instead"
             );
             faults.add(format!("{path}.rules"), why);
         }

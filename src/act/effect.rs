@@ -157,7 +157,9 @@ impl Effect {
             Self::CreateSecret(purpose) => format!("create the Secret for {purpose:?}"),
             Self::Owner { kind, name, .. } => format!("set the owner of {} {name}", kind.as_str()),
             Self::Label { pod, role, .. } => format!("label Pod {pod} as {role}"),
-            Self::Grow { claim, size, .. } => format!("grow the volume claim {claim} to {size}"),
+            Self::Grow { claim, size, .. } => {
+                format!("expand PersistentVolumeClaim {claim} to {size}")
+            }
             Self::Delete { what, name, .. } => format!("delete {} {name}", what.kind()),
             Self::Finalizers(names) => format!("set the finalizers to {names:?}"),
             Self::Annotate(name, None) => format!("remove the annotation {name}"),
@@ -165,7 +167,7 @@ impl Effect {
             Self::Status(_) => "write the status".to_owned(),
             Self::Publish(event) => format!("publish the event {}", event.reason),
             Self::NodeCommand(order) => {
-                format!("tell {} to {}", order.at.pod, shortened(&order.words.join(" ")))
+                format!("send {} to {}", shortened(&order.words.join(" ")), order.at.pod)
             }
         }
     }

@@ -38,7 +38,7 @@ pub(super) async fn send(
     let token = ctx.leadership.show_token();
     match ctx.links.order(&at, password, token, &node_id, &cmd).await {
         Ok(redis::Value::SimpleString(word)) if word.starts_with("IGNORED") => {
-            tracing::info!(pod = command.at.pod, answer = word, "A node ignored what it was told.");
+            tracing::info!(pod = command.at.pod, answer = word, "A node ignored a command.");
             Ok(())
         }
         Ok(_) => Ok(()),

@@ -14,13 +14,13 @@ use crate::api::RedisCluster;
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The definition or a right is missing.
-    #[error("failed to list RedisClusters; is the definition installed, and the Role? {0}")]
+    #[error("failed to list RedisClusters; check that the CRD and the Role are installed: {0}")]
     List(Box<kube::Error>),
     /// The API server does not tell of the Lease.
     #[error("failed to read the Lease: {0}")]
     Lease(Box<kube::Error>),
     /// No operator runs, or none reaches the API server.
-    #[error("failed to find a leader: nobody renews Lease {0}; see the operator's log")]
+    #[error("no leader found: Lease {0} is not being renewed; see the operator's log")]
     NoLeader(String),
 }
 

@@ -93,7 +93,7 @@ pub(super) async fn reconcile_all(
                     }
                 }
                 Err(e) => {
-                    tracing::error!(error = %e, "The task of a cluster has ended; starting anew.");
+                    tracing::error!(error = %e, "A cluster's reconcile task ended; restarting it.");
                     return;
                 }
             },
@@ -132,7 +132,7 @@ async fn reconcile_loop(
             Err(e) => {
                 tracing::warn!(
                     namespace = key.namespace, cluster = key.name, error = %e,
-                    "A look at a cluster ended early."
+                    "Reconcile failed."
                 );
                 backoff.after_error(started)
             }

@@ -71,7 +71,7 @@ impl Pools {
         match Client::try_from(self.config.clone()) {
             Ok(fresh) => {
                 *current = Arc::new(fresh);
-                tracing::warn!("The API server did not answer in time; opening new connections.");
+                tracing::warn!("A request to the API server timed out; opening new connections.");
             }
             Err(e) => tracing::warn!(error = %e, "Failed to create a new API client."),
         }

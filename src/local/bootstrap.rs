@@ -66,7 +66,7 @@ pub fn seed_objects(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
     apply(&classes, name, class)?;
     let definitions = TypeId::new("apiextensions.k8s.io", "customresourcedefinitions");
     let crd = serde_json::to_value(crate::api::crd())
-        .map_err(|e| Failure::BadRequest(format!("the CRD is no JSON: {e}")))?;
+        .map_err(|e| Failure::BadRequest(format!("failed to convert the CRD to JSON: {e}")))?;
     apply(&definitions, RedisCluster::crd_name(), crd)
 }
 

@@ -59,7 +59,7 @@ async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, serve
     let stream = match tls.accept(socket).await {
         Ok(stream) => stream,
         Err(e) => {
-            tracing::debug!(%peer, error = %e, "A client did not speak TLS with the embedded API.");
+            tracing::debug!(%peer, error = %e, "A TLS handshake with the embedded API failed.");
             return;
         }
     };
@@ -71,6 +71,6 @@ async fn connection(socket: TcpStream, peer: SocketAddr, tls: TlsAcceptor, serve
         .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(e) = served {
-        tracing::debug!(%peer, error = %e, "A connection to the embedded API broke.");
+        tracing::debug!(%peer, error = %e, "A connection to the embedded API failed.");
     }
 }

@@ -82,7 +82,10 @@ pub async fn run(api: Api, settings: Settings, mut stopped: watch::Receiver<bool
         }
         let reclaimed = api.read(|store| render::reclaim(store, &kubelet.settings));
         if let Err(e) = reclaimed {
-            tracing::warn!(error = %e, "The folder of a deleted claim stays.");
+            tracing::warn!(
+                error = %e,
+                "Failed to remove the directory of a deleted PersistentVolumeClaim."
+            );
         }
         tokio::select! {
             alive = changes.changed() => if alive.is_err() { break },
@@ -111,7 +114,11 @@ impl Kubelet {
                 store.patch(&target, &bind, &Context::new(now, "kube-scheduler"))
             });
             if let Err(e) = bound {
-                tracing::debug!(pod = object::name(pod), error = %e, "A pod went before it ran.");
+                tracing::debug!(
+                    pod = object::name(pod),
+                    error = %e,
+                    "A pod was deleted before it started."
+                );
             }
         }
         self.api.read(|store| {
@@ -139,7 +146,7 @@ impl Kubelet {
             store.update(&target.through("status"), object, &Context::new(now, KUBELET))
         });
         if let Err(e) = written {
-            tracing::debug!(pod = object::name(pod), error = %e, "A pod's status was not written.");
+            tracing::debug!(pod = object::name(pod), error = %e, "Failed to write a pod's status.");
         }
     }
 }

@@ -43,7 +43,9 @@ fn apply_one(api: &Api, file: &Path, document: &Value) -> Result<String, LocalEr
             let mut types = store.types().values();
             types.find(|of| of.kind == kind && of.api_version() == version).cloned()
         })
-        .ok_or_else(|| fail(format!("no kind {kind:?} in version {version:?} is served")))?;
+        .ok_or_else(|| {
+            fail(format!("the embedded API does not serve kind {kind:?} in version {version:?}"))
+        })?;
     let namespace = match (of.namespaced, object::namespace(document)) {
         (false, _) => "",
         (true, "") => "default",

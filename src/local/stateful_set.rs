@@ -54,7 +54,7 @@ pub fn step(store: &mut ApiStore, now_ms: i64) {
 fn report_failure(object: &Value, outcome: Result<(), Failure>) {
     if let Err(e) = outcome {
         let (kind, name) = (text(object, &["kind"]), object::name(object));
-        tracing::warn!(kind, name, error = %e, "The embedded controller could not go on.");
+        tracing::warn!(kind, name, error = %e, "The embedded StatefulSet controller failed.");
     }
 }
 

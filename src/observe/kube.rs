@@ -325,7 +325,7 @@ pub(super) async fn machines(
         match machine(ctx, &name).await {
             Ok(fact) => Some((name, fact)),
             Err(e) => {
-                tracing::warn!(machine = name, error = %e, "A machine could not be looked at.");
+                tracing::warn!(machine = name, error = %e, "Failed to read a Kubernetes node.");
                 None
             }
         }

@@ -68,7 +68,7 @@ pub(super) async fn ask_all(
                 if for_ms == 0 {
                     tracing::info!(
                         namespace = key.namespace, cluster = key.name, pod = pod.name,
-                        error = %why, "A node does not answer."
+                        error = %why, "A node does not respond."
                     );
                 }
                 NodeView::Silent { for_ms }
@@ -116,12 +116,14 @@ async fn ask(links: &Links, at: &Endpoint, password: &str) -> Result<NodeState, 
     let text = match links.ask(at, password, &cmd).await? {
         Value::BulkString(text) => text,
         other => {
-            let reason = format!("a bulk string was expected, not {other:?}");
+            let reason = format!("expected a bulk string, got {other:?}");
             return Err(LinkError::Broken { address, reason });
         }
     };
-    serde_json::from_slice(&text)
-        .map_err(|e| LinkError::Broken { address, reason: format!("no state in the reply: {e}") })
+    serde_json::from_slice(&text).map_err(|e| LinkError::Broken {
+        address,
+        reason: format!("invalid HOLDFAST STATE reply: {e}"),
+    })
 }
 
 /// An address is never trusted: if another pod answers there, this one is silent.
@@ -130,6 +132,6 @@ fn same_pod(pod: &PodFact, state: NodeState) -> Result<NodeState, LinkError> {
         return Ok(state);
     }
     let address: IpAddr = pod.ip.parse().unwrap_or(IpAddr::from([0, 0, 0, 0]));
-    let reason = format!("the pod with uid {} answers at its address", state.pod_uid);
+    let reason = format!("its IP address is in use by the pod with UID {}", state.pod_uid);
     Err(LinkError::Broken { address: (address, CONTROL_PORT).into(), reason })
 }

@@ -141,7 +141,7 @@ fn waiting(container: &ContainerStatus) -> Option<String> {
         ("ContainerCreating" | "PodInitializing", _) => return None,
         ("CrashLoopBackOff", Some(last)) => {
             let how = last.reason.as_deref().unwrap_or("Error");
-            format!("{reason}: it ended with {how}, exit code {}", last.exit_code)
+            format!("{reason}: last terminated with {how}, exit code {}", last.exit_code)
         }
         _ => sentence(Some(reason), waiting.message.as_ref())?,
     };
@@ -154,7 +154,10 @@ async fn newest_warning(ctx: &OperatorContext, key: &ClusterKey, uid: &str) -> O
     let events = match within(BRIEF_DEADLINE, "events", api.list(&about)).await {
         Ok(events) => events.items,
         Err(error) => {
-            tracing::warn!(%error, "The reason why a pod does not start is not known.");
+            tracing::warn!(
+                %error,
+                "Failed to read the events that explain why a pod does not start."
+            );
             return None;
         }
     };

@@ -95,8 +95,8 @@ async fn holder(
         let other = || Some(format!("RedisCluster {}", found.labels().get(LABEL_CLUSTER)?));
         let other = other().filter(|_| found.annotations().contains_key(ANNOTATION_APPLIED));
         return Ok((!is_own(kind, &found, cluster)).then(|| match owner.or(other) {
-            Some(owner) => format!("it exists and belongs to {owner}"),
-            None => "it exists and was not created by this cluster".to_owned(),
+            Some(owner) => format!("already exists and belongs to {owner}"),
+            None => "already exists and was not created by this cluster".to_owned(),
         }));
     }
     let Some(secret) = secret else { return Ok(None) };

@@ -40,15 +40,18 @@ pub(super) fn adopt(context: &Context<'_>, plan: &mut Plan) {
             match entering.iter().find(|other| wins_slots(other, node)) {
                 None => plan.steps.push(Step::Adopt { on: node.address(), former: former.clone() }),
                 Some(other) => {
-                    let message = format!("{} has the later claim and goes first", other.pod.name);
+                    let message = format!(
+                        "waiting for {} to join first, because its slot claim is newer",
+                        other.pod.name
+                    );
                     plan.wait(WaitingFor::Join, pod, message);
                 }
             }
         } else if begins {
-            let message = "volumes of a former cluster are taken over when every pod is there";
+            let message = "waiting for all pods before adopting the volumes of a former cluster";
             plan.wait(WaitingFor::PodRunning, pod, message.to_owned());
         } else {
-            let why = format!("was kept from another cluster, {former},");
+            let why = format!("was retained from another cluster ({former})");
             plan.wait(WaitingFor::ForeignState, pod, left_out(pod, &why));
         }
     }
@@ -56,8 +59,8 @@ pub(super) fn adopt(context: &Context<'_>, plan: &mut Plan) {
 
 fn left_out(pod: &str, why: &str) -> String {
     format!(
-        "its volume {why} and is left out; if the data on it is not needed, delete the claim \
-         data-{pod} and then the pod"
+        "its volume {why}, so the node cannot join; if its data is not needed, delete the \
+         PersistentVolumeClaim data-{pod} and then the pod"
     )
 }
 
@@ -72,8 +75,10 @@ fn what_is_wrong(context: &Context<'_>, node: &Member<'_>) -> Option<(WaitingFor
     // Its pod was made for an object that is gone, and goes as well.
     (!node.state.stays_out).then(|| {
         let cluster = &node.state.cluster_id;
-        let message =
-            format!("it still runs for the cluster {cluster}; if it does not end, delete the pod");
+        let message = format!(
+            "the node still belongs to cluster {cluster}; if the pod does not terminate, \
+                 delete it"
+        );
         (WaitingFor::Deletion, message)
     })
 }

@@ -37,7 +37,7 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(
             WaitingFor::PodRunning,
             &context.cluster.name,
-            format!("{} slots have no owner, and not every node has answered yet", unowned.len()),
+            format!("{} slots have no owner; waiting for all nodes to respond", unowned.len()),
         );
         return;
     }
@@ -46,15 +46,20 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
     // One that owns slots and does not answer will be failed over or comes back; until then
     // nobody can say which slots are really lost.
     if topology.heard.values().any(|heard| !heard.slots.is_empty()) {
-        let message = "slots have no owner, and another owner does not answer";
+        let message = "some slots have no owner; waiting for a primary that does not respond";
         plan.wait(WaitingFor::SilentNode, &context.cluster.name, message.to_owned());
         return;
     }
     if !is_birth && context.cluster.data_loss_policy == DataLossPolicy::Block {
-        plan.wait(WaitingFor::LostSlots, &context.cluster.name, format!(
-            "{} slots have no owner; spec.dataLossPolicy ReassignEmpty would hand them out empty",
-            unowned.len()
-        ));
+        plan.wait(
+            WaitingFor::LostSlots,
+            &context.cluster.name,
+            format!(
+                "{} slots have no owner; to reassign them empty, set spec.dataLossPolicy to \
+             ReassignEmpty",
+                unowned.len()
+            ),
+        );
         return;
     }
     let leaders = choose_leaders(context);
@@ -73,7 +78,7 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(
             WaitingFor::PodRunning,
             &context.cluster.name,
-            "a shard has no node that could lead it".to_owned(),
+            "a shard has no node that can become its primary".to_owned(),
         );
     }
 }

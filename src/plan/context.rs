@@ -149,7 +149,7 @@ impl<'a> Context<'a> {
     ) -> Option<(WaitingFor, &'static str)> {
         let state = replica.state;
         if replica.pod.deleting {
-            Some((WaitingFor::Deletion, "its pod is on its way out"))
+            Some((WaitingFor::Deletion, "its pod is terminating"))
         } else if self.is_fenced(replica.pod) {
             Some((WaitingFor::Fenced, "it is fenced"))
         } else if !replica.is_synced() || state.lag_bytes > self.cluster.max_lag_bytes {

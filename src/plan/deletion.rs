@@ -20,8 +20,8 @@ const TIMEOUT_MS: i64 = 5 * 60_000;
 /// True when the cluster goes; false when it is to be kept alive in spite of the deletion.
 pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut Plan) -> bool {
     if cluster.deletion_policy == DeletionPolicy::Protect && observed.has_finalizer {
-        let message = "spec.deletionPolicy is Protect; set it to Delete to let the cluster go, \
-                       pods and all";
+        let message = "deletion is blocked because spec.deletionPolicy is Protect; set it to \
+                       Delete to delete the cluster and its pods";
         plan.wait(WaitingFor::Protected, &cluster.name, message.to_owned());
         return false;
     }
@@ -43,7 +43,7 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
     }
     let is_overdue = observed.deleting_for_ms >= TIMEOUT_MS;
     if !observed.stateful_sets.is_empty() || !(observed.pods.is_empty() || is_overdue) {
-        let message = "volumes are deleted when the pods are gone".to_owned();
+        let message = "waiting for the pods to terminate before deleting the volumes".to_owned();
         plan.wait(WaitingFor::Deletion, &cluster.name, message);
         return true;
     }
@@ -54,7 +54,7 @@ pub(super) fn delete(cluster: &ValidatedCluster, observed: &Observed, plan: &mut
     if observed.volumes.iter().all(|volume| is_overdue && volume.deleting) {
         plan.steps.push(Step::RemoveFinalizer);
     } else {
-        let message = "the volumes are on their way out".to_owned();
+        let message = "the volumes are being deleted".to_owned();
         plan.wait(WaitingFor::Deletion, &cluster.name, message);
     }
     true

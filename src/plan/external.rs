@@ -19,8 +19,8 @@ pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
     for member in context.topology.members.values().filter(|member| !member.pod.deleting) {
         let Some(told) = &member.state.external else {
             if external.kind != ExternalKind::None {
-                let message = "its node is of a version that knows no clients from outside; a \
-                               restart takes the newer image";
+                let message = "this node version does not support external access; run kubectl \
+                               holdfast restart to update the image";
                 plan.wait(WaitingFor::ExternalAddress, &member.pod.name, message.to_owned());
             }
             continue;
@@ -39,7 +39,7 @@ pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
             }
             Some(_) => {}
             None => {
-                let message = "its Service for clients from outside has no address yet";
+                let message = "its external Service has no address yet";
                 plan.wait(WaitingFor::ExternalAddress, &member.pod.name, message.to_owned());
             }
         }

@@ -67,8 +67,8 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
             None => down.id.to_string(),
         };
         if is_still_terminating(topology, &down) {
-            let message =
-                "the primary's pod is gone, but it still serves and is about to hand over";
+            let message = "the primary's pod was deleted, but the process still serves; waiting \
+                           for its switchover";
             plan.wait(WaitingFor::HandOver, &about, message.to_owned());
             continue;
         }
@@ -78,7 +78,7 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
                 plan.wait(
                     WaitingFor::Election,
                     &about,
-                    format!("{} is next after the failover that is under way", replica.pod.name),
+                    format!("{} will be promoted after the failover in progress", replica.pod.name),
                 );
             }
             Some(replica) => ordered |= order(context, &down, replica, &about, plan),
@@ -235,13 +235,14 @@ fn order(
         true
     };
     if awaits_files(context, down, replica) {
-        let message = "all have started anew, and its primary may come back with later writes";
+        let message = "all nodes of the shard restarted; waiting for the primary, which may have \
+                       newer writes";
         plan.wait(WaitingFor::PodRunning, about, message.to_owned());
         return false;
     }
     if has_majority(&context.topology, down) {
         if !down.is_failed && down.liveness.evidence.is_none() {
-            plan.wait(WaitingFor::SilentNode, about, "the primary does not answer".to_owned());
+            plan.wait(WaitingFor::SilentNode, about, "the primary does not respond".to_owned());
             return false;
         }
         // One without a copy is asked where nothing was ever written; the nodes let it take over
@@ -259,7 +260,7 @@ fn order(
         plan.wait(
             WaitingFor::Election,
             about,
-            format!("the nodes elect a successor of {}", down.id),
+            format!("the nodes are electing a replacement for {}", down.id),
         );
         return false;
     }
@@ -268,8 +269,8 @@ fn order(
             WaitingFor::ManualFailover,
             about,
             format!(
-                "the primary is dead and the nodes have no majority to elect another; \
-                 CLUSTER FAILOVER TAKEOVER on {} would promote it",
+                "the primary is dead and there is no majority for an election; run CLUSTER \
+                 FAILOVER TAKEOVER on {} to promote it",
                 replica.pod.name
             ),
         ),
@@ -279,8 +280,8 @@ fn order(
         (None, _) => plan.wait(
             WaitingFor::ProofOfDeath,
             about,
-            "the primary does not answer, the nodes have no majority to elect another, and \
-             nothing proves that it is dead"
+            "the primary does not respond, there is no majority for an election, and it is not \
+             confirmed dead; check its pod and its Kubernetes node"
                 .to_owned(),
         ),
     }
@@ -296,7 +297,7 @@ fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str
         _ => None,
     });
     let Some(proof) = proof else {
-        let message = "the primary does not answer and nobody holds a copy of its slots";
+        let message = "the primary does not respond and no replica has a copy of its slots";
         plan.wait(WaitingFor::ProofOfDeath, about, message.to_owned());
         return;
     };
@@ -310,11 +311,12 @@ fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str
                 || heard.slots.is_empty() && heard.shard.is_some() && heard.shard == down.shard)
     });
     if context.cluster.data_loss_policy == DataLossPolicy::Block {
-        let message = "every copy of these slots that is known is gone; spec.dataLossPolicy \
-                       ReassignEmpty would hand them out empty";
+        let message = "every known copy of its slots is lost; to reassign them empty, set \
+             spec.dataLossPolicy to ReassignEmpty";
         plan.wait(WaitingFor::LostSlots, about, message.to_owned());
     } else if others.any(|heard| !is_proven_gone(context, heard)) {
-        let message = "the slots are handed out empty when no node could hold a copy any more";
+        let message = "the slots will be reassigned empty once every node that may hold a copy is \
+                       confirmed gone";
         plan.wait(WaitingFor::ProofOfDeath, about, message.to_owned());
     } else {
         reassign_empty(context, down, proof, about, plan);
@@ -335,11 +337,13 @@ fn copy_may_come_back(
     };
     let near = || topology.members.values().filter(is_near);
     if let Some(member) = near().find(|member| member.is_loading()) {
-        let message = format!("{} still loads and may hold a copy of the slots", member.pod.name);
+        let message =
+            format!("{} is still loading and may hold a copy of the slots", member.pod.name);
         return Some((WaitingFor::Loading, message));
     }
     if let Some(member) = near().find(|member| member.is_leaving()) {
-        let message = format!("{} is leaving and may hold a copy of the slots", member.pod.name);
+        let message =
+            format!("{} is shutting down and may hold a copy of the slots", member.pod.name);
         return Some((WaitingFor::Deletion, message));
     }
     let everybody_answers = match down.shard {
@@ -359,11 +363,11 @@ fn copy_may_come_back(
     Some(match place {
         Some((shard, ordinal)) => {
             let name = pod_name(&context.cluster.name, shard, ordinal);
-            let message = format!("no replica could take over, so the slots wait for {name}");
+            let message = format!("no replica can be promoted; waiting for {name} to return");
             (WaitingFor::PodRunning, message)
         }
         None => {
-            let message = "a pod of the shard does not answer and may hold a copy of the slots";
+            let message = "a pod of the shard does not respond and may hold a copy of the slots";
             (WaitingFor::ProofOfDeath, message.to_owned())
         }
     })
@@ -404,7 +408,7 @@ fn reassign_empty(
             None => plan.wait(
                 WaitingFor::Loading,
                 about,
-                "a follower without a copy does not serve yet".to_owned(),
+                "waiting for an empty replica to become ready".to_owned(),
             ),
         }
         return;
@@ -433,13 +437,14 @@ fn reassign_empty(
         // The volume remembers that there was data, so the next pod would be lame as well.
         None if context.cluster.storage.is_some() => free_slots(topology, lame, plan),
         None if context.is_fenced(lame.pod) => {
-            let message = "it has lost its data, and is replaced when it is not fenced".to_owned();
+            let message =
+                "the node lost its data; unfence the pod so that it can be replaced".to_owned();
             plan.wait(WaitingFor::Fenced, &lame.pod.name, message);
         }
         None => plan.steps.push(Step::DeletePod {
             name: lame.pod.name.clone(),
             uid: lame.pod.uid.clone(),
-            why: "it has lost its data and nobody holds a copy; an empty node takes its place"
+            why: "it lost its data and no replica has a copy, so an empty node replaces it"
                 .to_owned(),
         }),
     }

@@ -22,8 +22,7 @@ pub(super) fn fence(context: &Context<'_>, plan: &mut Plan) {
         let Some((shard, ordinal)) =
             place.filter(|(shard, ordinal)| context.will_have_pod(*shard, *ordinal))
         else {
-            let message =
-                format!("the annotation {ANNOTATION_FENCED} names it; there is no such pod");
+            let message = format!("no such pod; remove it from the annotation {ANNOTATION_FENCED}");
             plan.wait(WaitingFor::NoSuchPod, name, message);
             continue;
         };
@@ -42,7 +41,8 @@ fn switch_over(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) {
     }
     let name = &leader.pod.name;
     if is_busy(plan) {
-        let message = "it is fenced, and hands over when nothing else changes".to_owned();
+        let message =
+            "the primary is fenced and will switch over when other operations finish".to_owned();
         plan.wait(WaitingFor::HandOver, name, message);
         return;
     }
@@ -54,7 +54,8 @@ fn switch_over(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) {
             proof: None,
         }),
         None => {
-            let message = "it is fenced, and hands over when a replica can take over".to_owned();
+            let message =
+                "the primary is fenced and will switch over when a replica is ready".to_owned();
             plan.wait(WaitingFor::Sync, name, message);
         }
     }

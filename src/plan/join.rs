@@ -68,7 +68,8 @@ pub(super) fn forget_ghosts(context: &Context<'_>, plan: &mut Plan) {
                 Some(shard) => shard_name(&context.cluster.name, shard),
                 None => heard.id.to_string(),
             };
-            let message = format!("the nodes speak of {}, which may come back", heard.id);
+            let message =
+                format!("node {} is still listed by its peers and may come back", heard.id);
             plan.wait(WaitingFor::UnreachableNode, &about, message);
             continue;
         }

@@ -68,7 +68,7 @@ pub(super) fn liveness_of(
             Liveness { evidence, ..unknown }
         }
         Some(pod) if topology.members.values().any(|member| member.pod.uid == pod.uid) => {
-            let evidence = Some(format!("another node lives in {} now", pod.name));
+            let evidence = Some(format!("{} now runs a different node", pod.name));
             Liveness { evidence, for_ms: answering_for_ms(pod), ..unknown }
         }
         Some(pod) if pod.container.running_id.is_empty() && pod.container.ended.is_some() => {
@@ -121,7 +121,7 @@ fn by_its_pod(
         None => pod.container.running_id.is_empty(),
     });
     let evidence = match (ended, is_departed) {
-        (Some(_), _) => Some(format!("its container in {} has ended", pod.name)),
+        (Some(_), _) => Some(format!("its container in {} has exited", pod.name)),
         (None, true) => Some(format!("its pod {} is gone", pod.name)),
         (None, false) => None,
     };
@@ -131,7 +131,8 @@ fn by_its_pod(
         .or_else(|| ended.filter(|_| !is_back).map(container_proof))
         .filter(|_| !may_have_restarted(pod, observed))
         .or_else(|| outlived(pod, observed).filter(|_| is_departed));
-    let evidence = evidence.or_else(|| proof.as_ref().map(|_| format!("{} is lost", pod.machine)));
+    let evidence = evidence
+        .or_else(|| proof.as_ref().map(|_| format!("Kubernetes node {} is down", pod.machine)));
     Liveness { evidence, proof, boot_id, for_ms: silent_for_ms(pod) }
 }
 

@@ -118,7 +118,7 @@ impl Settings {
             _ => {}
         }
         self.is_blocked |= is_below(in_spec, self.cluster.max_memory_bytes);
-        self.held_back = Some(with_remedy(&format!("{held}, since {pod} holds more"), desired));
+        self.held_back = Some(with_remedy(&format!("{held}, because {pod} uses more"), desired));
     }
 
     fn hold_backlog(&mut self, observed: &Observed, is_known: bool) {
@@ -131,7 +131,7 @@ impl Settings {
             Some(pod) => {
                 let why =
                     format!("it counts against maxmemory and the data of {pod} would not fit");
-                self.block(with_remedy(&format!("{held}, since {why} beside it"), room));
+                self.block(with_remedy(&format!("{held}, because {why} beside it"), room));
             }
             None if is_known => return,
             None => self.held_back = Some(until_known(held, room)),
@@ -201,8 +201,8 @@ impl Settings {
             || heavier.iter().any(|(_, state)| state.config_revision != in_force);
         if let Some((pod, _)) = above(max.max(desired)) {
             let what = format!(
-                "the update is paused, since {} counts more than maxmemory ({}) for the same keys \
-                 as its primary",
+                "the update is paused, because {} needs more than maxmemory ({}) for the same \
+                 keys as its primary",
                 pod.name,
                 in_mebibytes(max)
             );
@@ -233,8 +233,8 @@ fn with_remedy(what: &str, room_bytes: u64) -> String {
 /// A shard that does not answer may hold any amount of data.
 fn until_known(what: &str, room_bytes: u64) -> String {
     format!(
-        "{what} until every primary answers. If its pods cannot start without the change, annotate \
-         the cluster with {ANNOTATION_EVICT}={}",
+        "{what} until every primary responds. If its pods cannot start without the change, \
+         annotate the cluster with {ANNOTATION_EVICT}={}",
         in_mebibytes(room_bytes)
     )
 }

@@ -33,7 +33,9 @@ pub(super) fn objects(context: &Context<'_>, plan: &mut Plan) {
     let observed = context.observed;
     // New pods would start with the former cluster's passwords, which are gone a moment later.
     if let Some(secret) = observed.objects.iter().find(|fact| fact.is_left_behind) {
-        let message = "it belongs to a former object of this name and is on its way out".to_owned();
+        let message =
+            "it belongs to a deleted RedisCluster of the same name; waiting for its removal"
+                .to_owned();
         return plan.wait(super::WaitingFor::Secret, &format!("Secret {}", secret.name), message);
     }
     let is_protected = context.cluster.deletion_policy == DeletionPolicy::Protect;
@@ -122,7 +124,8 @@ fn waits_for_certificate(context: &Context<'_>, plan: &mut Plan) -> bool {
     };
     let is_plain = context.observed.objects.iter().any(|fact| lacks_tls(&fact.live));
     if is_plain {
-        let message = format!("pods stay as they are until the certificate can be used: {why}");
+        let message =
+            format!("pods are not added or updated until the certificate is usable: {why}");
         plan.wait(super::WaitingFor::Secret, &context.cluster.name, message);
     }
     is_plain
@@ -149,7 +152,7 @@ fn apply_users(context: &Context<'_>, plan: &mut Plan) {
 }
 
 fn wait_for_secret(SecretKey { name, key }: &SecretKey, field: &str, plan: &mut Plan) {
-    let message = format!("{field} needs its key {key:?}, which is not there");
+    let message = format!("the Secret or its key {key:?} is missing; {field} refers to it");
     plan.wait(super::WaitingFor::Secret, &format!("Secret {name}"), message);
 }
 
@@ -191,7 +194,7 @@ fn apply_stateful_set(context: &Context<'_>, shard: u16, plan: &mut Plan) {
     let cluster = standing.as_ref().unwrap_or(context.cluster);
     let object = stateful_set(cluster, context.cluster_id, shard, pods);
     if set.is_some_and(|set| set.deleting) {
-        let message = "the StatefulSet is on its way out and is needed again".to_owned();
+        let message = "the StatefulSet is being deleted and will be recreated".to_owned();
         plan.wait(super::WaitingFor::Deletion, &object.name, message);
     } else if set.is_none_or(|set| set.applied_hash != object.hash || set.replicas != pods) {
         let makes_pods =
@@ -202,7 +205,7 @@ fn apply_stateful_set(context: &Context<'_>, shard: u16, plan: &mut Plan) {
                 if makes_pods && context.observed.carried.formed =>
             {
                 let message =
-                    format!("pods stay as they are until the certificate can be used: {why}");
+                    format!("pods are not added or updated until the certificate is usable: {why}");
                 plan.wait(super::WaitingFor::Secret, &context.cluster.name, message);
             }
             _ => plan.steps.push(Step::Apply(Box::new(object))),

@@ -78,7 +78,10 @@ pub(super) fn repair(context: &Context<'_>, plan: &mut Plan) {
 fn progress(on: &View<'_, '_>, action: SlotRepair, intent: &str) -> (WaitingFor, String) {
     let error = on.member.state.open_slots.as_ref().map_or("", |open| &open.move_error);
     if matches!(action, SlotRepair::MoveKeys { .. }) && !error.is_empty() {
-        return (WaitingFor::SlotRepairBlocked, format!("the operator tries to {intent}: {error}"));
+        return (
+            WaitingFor::SlotRepairBlocked,
+            format!("the operator is trying to {intent}: {error}"),
+        );
     }
     (WaitingFor::SlotRepair, format!("the operator will {intent} now"))
 }
@@ -126,7 +129,8 @@ pub(super) fn holds_switchover(context: &Context<'_>, primary: &Member<'_>) -> O
         open.map_or(member.state.role == NodeRole::Primary, |open| !open.move_error.is_empty())
     });
     let is_held = !open.migrating.is_empty() || !open.importing.is_empty() && !may_need_update;
-    is_held.then(|| format!("{} hands over when its open slots are repaired", primary.pod.name))
+    is_held
+        .then(|| format!("{} will switch over when its open slots are repaired", primary.pod.name))
 }
 
 impl Guards {
@@ -194,7 +198,7 @@ fn obstacle(context: &Context<'_>) -> Option<String> {
         let pod =
             heard.place.map(|(shard, ordinal)| pod_name(&context.cluster.name, shard, ordinal));
         let name = pod.unwrap_or_else(|| format!("node {}", heard.id));
-        return Some(format!("when {name} answers or is replaced"));
+        return Some(format!("when {name} responds or is replaced"));
     }
     for member in topology.members.values() {
         if member.state.role == NodeRole::Primary && (!member.is_ready() || member.pod.deleting) {

@@ -78,33 +78,33 @@ pub(super) fn label_roles(context: &Context<'_>, plan: &mut Plan) {
 fn pod_presence(pod: &PodFact, plan: &mut Plan) {
     let (reason, message) = match &pod.view {
         NodeView::NotAsked if pod.machine.is_empty() => {
-            let why = "the pod has no machine yet; if that lasts, kubectl describe pod tells why";
+            let why = "the pod is not scheduled yet; if this persists, see kubectl describe pod";
             (WaitingFor::PodRunning, why.to_owned())
         }
         NodeView::NotAsked => {
             let why = match pod.container.waiting_reason.as_str() {
-                "" => "the pod has no address yet".to_owned(),
-                reason => format!("the pod has no address yet: {reason}"),
+                "" => "the pod has no IP address yet".to_owned(),
+                reason => format!("the pod has no IP address yet: {reason}"),
             };
             (WaitingFor::PodRunning, why)
         }
         NodeView::Silent { .. } if !pod.container.waiting_reason.is_empty() => {
-            let why = format!("the container does not run: {}", pod.container.waiting_reason);
+            let why = format!("the container is not running: {}", pod.container.waiting_reason);
             (WaitingFor::PodRunning, why)
         }
         NodeView::Silent { for_ms } if *for_ms >= LONG_SILENCE_MS => {
-            let why = "the node has not answered for more than half a minute";
+            let why = "the node has not responded for more than 30 seconds";
             (WaitingFor::UnreachableNode, why.to_owned())
         }
         NodeView::Silent { .. } if pod.deleting => {
-            (WaitingFor::SilentNode, "the pod is on its way out".to_owned())
+            (WaitingFor::SilentNode, "the pod is terminating".to_owned())
         }
-        NodeView::Silent { .. } => (WaitingFor::SilentNode, "the node does not answer".to_owned()),
+        NodeView::Silent { .. } => (WaitingFor::SilentNode, "the node does not respond".to_owned()),
         NodeView::Answered { state, .. } if state.boot == BootState::Loading => {
-            (WaitingFor::Loading, "the node loads its data".to_owned())
+            (WaitingFor::Loading, "the node is loading its data".to_owned())
         }
         NodeView::Answered { .. } if pod.deleting => {
-            (WaitingFor::Deletion, "the pod is on its way out".to_owned())
+            (WaitingFor::Deletion, "the pod is terminating".to_owned())
         }
         // Who has no part in the cluster yet is not ready before it gets one.
         NodeView::Answered { state, .. } if !pod.ready && has_part(state) => {

@@ -36,7 +36,7 @@ fn follow(context: &Context<'_>, member: &Member<'_>, leader: &Member<'_>, plan:
             plan.wait(
                 WaitingFor::Sync,
                 pod,
-                format!("the copy of {} is not complete", leader.pod.name),
+                format!("the replica is not in sync with {} yet", leader.pod.name),
             );
         }
         return;
@@ -47,14 +47,17 @@ fn follow(context: &Context<'_>, member: &Member<'_>, leader: &Member<'_>, plan:
     };
     if !may_follow {
         let message = match member.primary_id {
-            Some(other) => format!("it follows {other}, which owns slots"),
-            None => format!("it holds keys of its own and cannot follow {}", leader.pod.name),
+            Some(other) => format!("the node replicates {other}, which owns slots"),
+            None => format!(
+                "the node has keys of its own and cannot become a replica of {}",
+                leader.pod.name
+            ),
         };
         plan.wait(WaitingFor::Sync, pod, message);
     } else if member.peers.contains_key(&leader.id) {
         plan.steps.push(Step::Replicate { on: member.address(), primary_id: leader.id });
     } else {
-        plan.wait(WaitingFor::Join, pod, format!("it does not know {} yet", leader.pod.name));
+        plan.wait(WaitingFor::Join, pod, format!("the node has not met {} yet", leader.pod.name));
     }
 }
 
@@ -102,11 +105,14 @@ fn what_keeps_from_shrinking(
     plan: &mut Plan,
 ) -> Option<(WaitingFor, String)> {
     if let Some(pod) = context.fenced_from(shard, desired) {
-        let message = format!("{} is fenced, and goes when it no longer is", pod.name);
+        let message = format!("{} is fenced; unfence it so that it can be removed", pod.name);
         return Some((WaitingFor::Fenced, message));
     }
     let Leader::Member(leader) = context.topology.leader(shard) else {
-        return Some((WaitingFor::SilentNode, "replicas go when the primary answers".to_owned()));
+        return Some((
+            WaitingFor::SilentNode,
+            "waiting for the primary to respond before removing replicas".to_owned(),
+        ));
     };
     let stays = |member: &&&Member<'_>| member.pod.ordinal < desired;
     let members = context.topology.shard_members(shard);
@@ -116,12 +122,13 @@ fn what_keeps_from_shrinking(
             .filter(stays)
             .find(|member| member.primary_id == Some(leader.id) && context.could_lead(member));
         let Some(successor) = successor.filter(|_| leader.is_serving_primary()) else {
-            let message =
-                "the primary is in a pod that goes, and no replica that stays can take over";
+            let message = "the primary's pod is to be removed, but no remaining replica is ready \
+                           for a switchover";
             return Some((WaitingFor::Sync, message.to_owned()));
         };
         if leader.slots.is_empty() {
-            let message = "the primary is in a pod that goes, and hands over once it has slots";
+            let message = "the primary's pod is to be removed, but it cannot switch over until the \
+                           shard has slots";
             return Some((WaitingFor::Rebalance, message.to_owned()));
         }
         if let Some(message) = open_slots::holds_switchover(context, leader) {
@@ -133,12 +140,16 @@ fn what_keeps_from_shrinking(
             mode: FailoverMode::Graceful,
             proof: None,
         });
-        let message = format!("{} takes over from {}", successor.pod.name, leader.pod.name);
+        let message = format!("{} is taking over from {}", successor.pod.name, leader.pod.name);
         return Some((WaitingFor::HandOver, message));
     }
     let complete = members.iter().filter(stays).filter(|member| {
         member.id == leader.id || member.primary_id == Some(leader.id) && member.is_synced()
     });
-    (complete.count() < usize::from(desired))
-        .then(|| (WaitingFor::Sync, "replicas go when those that stay are in sync".to_owned()))
+    (complete.count() < usize::from(desired)).then(|| {
+        (
+            WaitingFor::Sync,
+            "waiting for the remaining replicas to sync before removing the others".to_owned(),
+        )
+    })
 }

@@ -26,7 +26,7 @@ const CATCHING_UP_MS: u64 = 10_000;
 
 pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut Plan) {
     let misplaced = context.observed.pods.iter().filter(|pod| waits_by_a_former_rule(context, pod));
-    let why = "a pod finds no machine, and this one has rules that have changed since";
+    let why = "a pod of its shard is unscheduled and this one has outdated scheduling rules";
     plan.steps.extend(misplaced.map(|pod| delete(pod, why)));
     let (fenced, outdated): (Vec<_>, Vec<_>) = context
         .observed
@@ -36,7 +36,7 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
         .filter(|pod| template_is_current(context, pod.shard))
         .partition(|pod| context.is_fenced(pod));
     for pod in fenced {
-        let message = "its revision is outdated, and it is replaced when it is no longer fenced";
+        let message = "the pod is outdated but fenced; unfence it so that it can be replaced";
         plan.wait(WaitingFor::Fenced, &pod.name, message.to_owned());
     }
     if outdated.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
     }
     let stuck: Vec<_> = outdated.iter().filter(|pod| cannot_start(pod)).collect();
     if !stuck.is_empty() {
-        let why = "it is of an outdated revision and cannot start";
+        let why = "its revision is outdated and it cannot start";
         plan.steps.extend(stuck.into_iter().map(|pod| delete(pod, why)));
         return;
     }
@@ -54,14 +54,14 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
     }
     let astray: Vec<_> = outdated.iter().filter(|pod| has_never_caught_up(context, pod)).collect();
     if !astray.is_empty() {
-        let why = "it is of an outdated revision and does not catch up with its primary";
+        let why = "its revision is outdated and it cannot sync with its primary";
         plan.steps.extend(astray.into_iter().map(|pod| delete(pod, why)));
         return;
     }
     // A repair that is blocked may need the very update: a newer image, or more memory.
     let repairs = plan.waiting_on.iter().any(|waiting| waiting.reason == WaitingFor::SlotRepair);
     if plan.moves_slots() || repairs {
-        let message = "pods are replaced when no slots move".to_owned();
+        let message = "the update waits for slot migrations to finish".to_owned();
         plan.wait(WaitingFor::Update, &context.cluster.name, message);
         return;
     }
@@ -80,7 +80,8 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
         match of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal)) {
             Some(pod) if is_replica(pod) => deletions.push(delete(pod, OUTDATED)),
             Some(pod) if !may_switch_over => {
-                let message = "it is replaced when the updated replicas fit within their maxmemory";
+                let message =
+                    "the update waits until the updated replicas fit within their maxmemory";
                 plan.wait(WaitingFor::Update, &pod.name, message.to_owned());
             }
             // One primary at a time, since two elections would spoil each other; and first, so that
@@ -152,11 +153,11 @@ fn what_cannot_be_mounted(context: &Context<'_>) -> Option<String> {
     let (cluster, observed) = (context.cluster, context.observed);
     let password = cluster.default_password.as_ref();
     if let Some(missing) = password.filter(|key| !observed.passwords.contains_key(key)) {
-        return Some(format!("pods are replaced once Secret {} is there", missing.name));
+        return Some(format!("the update waits until Secret {} exists", missing.name));
     }
     match &observed.certificate {
         Some(CertificateFact::Unusable { why }) => {
-            Some(format!("pods are replaced once the certificate can be used: {why}"))
+            Some(format!("the update waits until the certificate is usable: {why}"))
         }
         _ => None,
     }
@@ -165,7 +166,7 @@ fn what_cannot_be_mounted(context: &Context<'_>) -> Option<String> {
 fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
     let topology = &context.topology;
     if !topology.is_covered() {
-        return Some("pods are replaced while every slot is served".to_owned());
+        return Some("the update waits until every slot is served".to_owned());
     }
     // A pod that is about to go must not be handed anything over to.
     let is_scaling = (0..context.cluster.shards).any(|shard| {
@@ -173,10 +174,12 @@ fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
         set.is_none_or(|set| set.replicas != context.pods_per_shard())
     });
     if is_scaling {
-        return Some("pods are replaced when their number is as wished".to_owned());
+        return Some(
+            "the update waits until every shard has the desired number of pods".to_owned(),
+        );
     }
     if !context.all_pods_answer() || !topology.heard.is_empty() {
-        return Some("pods are replaced while every node answers".to_owned());
+        return Some("the update waits until every node responds".to_owned());
     }
     for member in topology.members.values() {
         // A pod that was just replaced is nobody's replica for a moment.
@@ -189,7 +192,10 @@ fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
         // ready.
         let is_idle = !must_follow && member.is_empty();
         if !is_whole || member.pod.deleting || !(member.pod.ready || is_held_up || is_idle) {
-            return Some(format!("{} is not ready and in sync", member.pod.name));
+            return Some(format!(
+                "the update waits until {} is ready and in sync",
+                member.pod.name
+            ));
         }
     }
     None
@@ -200,7 +206,8 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
     let shard = leader.pod.shard;
     if context.cluster.approved.as_ref().is_some_and(|revision| *revision != context.revision) {
         let message = format!(
-            "the primary hands over when the annotation {ANNOTATION_APPROVED} is {}",
+            "the switchover needs approval: run kubectl holdfast approve, or set the annotation \
+             {ANNOTATION_APPROVED} to {}",
             context.revision
         );
         plan.wait(WaitingFor::Approval, &shard_name(&context.cluster.name, shard), message);
@@ -228,14 +235,14 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
     let obstacles = replicas.filter_map(|replica| {
         let (reason, why) = context.what_keeps_from_leading(replica)?;
         let name = &replica.pod.name;
-        Some((reason, format!("the primary is replaced when {name} can take over: {why}")))
+        Some((reason, format!("the primary cannot switch over to {name} yet: {why}")))
     });
     if let Some((reason, message)) = obstacles.min() {
         plan.wait(reason, &shard_name(&context.cluster.name, shard), message);
         return reason != WaitingFor::Fenced;
     }
     if context.pods_per_shard() > 1 {
-        let message = "the primary is replaced when another pod follows it".to_owned();
+        let message = "the update waits until the primary has a replica".to_owned();
         plan.wait(WaitingFor::Update, &shard_name(&context.cluster.name, shard), message);
         return true;
     }
@@ -243,9 +250,10 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
         plan.steps.push(delete(leader.pod, OUTDATED));
         return true;
     }
-    let message = "the primary has no replica to hand over to; spec.update.noReplica Proceed \
-                   would restart it"
-        .to_owned();
+    let message =
+        "the primary has no replica to switch over to; add one, or set spec.update.noReplica to \
+         Proceed to restart it with downtime"
+            .to_owned();
     plan.wait(WaitingFor::NoReplica, &shard_name(&context.cluster.name, shard), message);
     false
 }

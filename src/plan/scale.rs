@@ -21,12 +21,12 @@ pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
             continue;
         }
         if set.deleting {
-            let message = "the shard's StatefulSet is on its way out".to_owned();
+            let message = "the shard's StatefulSet is being deleted".to_owned();
             plan.wait(WaitingFor::Deletion, &set.name, message);
             continue;
         }
         if let Some(pod) = context.fenced_from(set.shard, 0) {
-            let message = format!("{} is fenced, and goes when it no longer is", pod.name);
+            let message = format!("{} is fenced; unfence it so that it can be removed", pod.name);
             plan.wait(WaitingFor::Fenced, &set.name, message);
             continue;
         }
@@ -47,7 +47,9 @@ pub(super) fn scale_in(context: &Context<'_>, plan: &mut Plan) {
 
 fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Option<String> {
     if !context.is_covered_by_desired_shards() {
-        return Some("it goes when every slot is served by a shard that stays".to_owned());
+        return Some(
+            "the shard will be removed when the remaining shards serve all slots".to_owned(),
+        );
     }
     for ordinal in 0..set.replicas {
         let Some(pod) = context.pod(set.shard, ordinal) else {
@@ -55,7 +57,7 @@ fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Opt
                 continue;
             }
             return Some(format!(
-                "pod {ordinal} of the shard is not there to say that it is empty"
+                "pod {ordinal} of the shard is missing, so it cannot be confirmed empty"
             ));
         };
         let is_empty = match context.member_at(set.shard, ordinal) {
@@ -63,7 +65,7 @@ fn what_keeps_from_deleting(context: &Context<'_>, set: &StatefulSetFact) -> Opt
             None => never_ran(pod) || never_joined(context, pod) || is_left_out(context, pod),
         };
         if !is_empty {
-            return Some(format!("{} has not said yet that it is empty", pod.name));
+            return Some(format!("{} is not confirmed empty yet", pod.name));
         }
     }
     None

@@ -51,8 +51,8 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
         plan.wait(
             WaitingFor::NoRoom,
             &context.cluster.name,
-            "the shards that stay cannot hold the data of those that go within maxMemory, or \
-             within 75 % of their memory limit where there is none"
+            "the data does not fit into the remaining shards within maxMemory (by default 75% of \
+             the memory limit); add memory, delete keys or keep more shards"
                 .to_owned(),
         );
         return;
@@ -86,7 +86,7 @@ fn report_running(context: &Context<'_>, plan: &mut Plan) -> usize {
                 plan.steps.push(Step::CancelMigrations { source: source.address() });
             }
             let to = target.map_or(job.peer_id.as_str(), |member| member.pod.name.as_str());
-            let message = format!("slots move from {} to {to}", source.pod.name);
+            let message = format!("migrating slots from {} to {to}", source.pod.name);
             plan.wait(WaitingFor::Migration, &source.pod.name, message);
         }
     }
@@ -142,7 +142,7 @@ fn explain_missing_leaders(context: &Context<'_>, plan: &mut Plan) {
     for shard in 0..context.cluster.shards {
         if matches!(context.topology.leader(shard), Leader::Nobody) {
             let about = crate::resources::shard_name(&context.cluster.name, shard);
-            let message = "the shard has no node that leads it yet".to_owned();
+            let message = "the shard has no primary yet".to_owned();
             plan.wait(WaitingFor::PodRunning, &about, message);
         }
     }
@@ -162,8 +162,8 @@ fn explain_empty_shards(context: &Context<'_>, holders: &[Holder<'_, '_>], plan:
     for holder in holders.iter().filter(|holder| holder.stays && holder.count == 0) {
         let name = &context.cluster.name;
         let message = format!(
-            "it has no slots, and rebalance.policy is Manual: kubectl holdfast rebalance {name} \
-             gives it some"
+            "the shard has no slots and spec.rebalance.policy is Manual; run kubectl holdfast \
+             rebalance {name}"
         );
         let about = crate::resources::shard_name(name, holder.member.pod.shard);
         plan.wait(WaitingFor::Rebalance, &about, message);
@@ -253,7 +253,8 @@ fn plan_moves(context: &Context<'_>, holders: &[Holder<'_, '_>], free: usize, pl
             continue;
         }
         if planned == free {
-            let message = "more slots move when the running moves are done".to_owned();
+            let message =
+                "more slots will be migrated when the running migrations finish".to_owned();
             plan.wait(WaitingFor::Migration, &source.member.pod.name, message);
             continue;
         }
@@ -276,25 +277,35 @@ fn what_keeps_from_moving(
 ) -> Option<(WaitingFor, String)> {
     let (from, to) = (source.member, target.member);
     if !from.is_serving_primary() || !to.is_serving_primary() {
-        return Some((WaitingFor::Loading, "slots move when both sides serve".to_owned()));
+        return Some((
+            WaitingFor::Loading,
+            "the migration waits until source and target are serving".to_owned(),
+        ));
     }
     if from.pod.deleting || to.pod.deleting {
         return Some((
             WaitingFor::Deletion,
-            "slots move when no side is on its way out".to_owned(),
+            "the migration waits because the source or target pod is terminating".to_owned(),
         ));
     }
     if is_resharded_by_hand(from) || is_resharded_by_hand(to) {
-        let message = "slots move when the manual reshard has ended";
+        let message = "the migration waits until the manual reshard has ended";
         return Some((WaitingFor::Migration, message.to_owned()));
     }
     if context.is_fenced(to.pod) {
-        return Some((WaitingFor::Fenced, "slots move to it when it is not fenced".to_owned()));
+        return Some((
+            WaitingFor::Fenced,
+            "the migration target is fenced; unfence it so that it can receive slots".to_owned(),
+        ));
     }
     if !from.knows(to) || !to.knows(from) {
-        return Some((WaitingFor::Join, "slots move when both sides know each other".to_owned()));
+        return Some((
+            WaitingFor::Join,
+            "the migration waits until source and target know each other".to_owned(),
+        ));
     }
     let is_followed = context.topology.replicas_of(to.id).any(|replica| replica.is_synced());
-    (context.cluster.replicas_per_shard > 0 && !is_followed)
-        .then(|| (WaitingFor::Sync, "slots move to it when it has a replica in sync".to_owned()))
+    (context.cluster.replicas_per_shard > 0 && !is_followed).then(|| {
+        (WaitingFor::Sync, "the migration waits until the target has a replica in sync".to_owned())
+    })
 }

@@ -119,7 +119,7 @@ impl fmt::Display for SlotRepair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Claim { .. } => f.write_str("claim"),
-            Self::Announce => f.write_str("announce with a new epoch"),
+            Self::Announce => f.write_str("take a new epoch for"),
             Self::Import { from, .. } => write!(f, "import from {from}"),
             Self::Migrate { to } => write!(f, "mark as migrating to {to}"),
             Self::MoveKeys { to } => write!(f, "move to {to} the keys of"),
@@ -386,48 +386,48 @@ impl Step {
     fn fmt_on_node(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Adopt { on, former } => {
-                write!(f, "tell {on} to go on with the volume of the former cluster {former}")
+                write!(f, "adopt the volume of former cluster {former} on {on}")
             }
-            Self::Meet { on, other, .. } => write!(f, "tell {on} to meet {other} at {}", other.ip),
-            Self::Forget { on, node_id } => write!(f, "tell {on} to forget {node_id}"),
+            Self::Meet { on, other, .. } => write!(f, "make {on} meet {other} at {}", other.ip),
+            Self::Forget { on, node_id } => write!(f, "make {on} forget {node_id}"),
             Self::GiveUp { on, node_id, proof } => {
-                write!(f, "tell {on} to give up {node_id} and its slots, since {proof}")
+                write!(f, "make {on} forget {node_id} and free its slots, because {proof}")
             }
             Self::FreeSlots { on, node_id, slots } => {
-                write!(f, "tell {on} to free slots {} of {node_id}", slots_text(slots))
+                write!(f, "make {on} free slots {} of {node_id}", slots_text(slots))
             }
             Self::SetConfigEpoch { on, epoch } => {
-                write!(f, "tell {on} to set config epoch {epoch}")
+                write!(f, "set config epoch {epoch} on {on}")
             }
             Self::AddSlots { on, slots, lost } => {
                 let how = if *lost { " empty" } else { "" };
-                write!(f, "tell {on} to add slots {}{how}", slots_text(slots))
+                write!(f, "assign slots {}{how} to {on}", slots_text(slots))
             }
-            Self::Replicate { on, primary_id } => write!(f, "tell {on} to replicate {primary_id}"),
+            Self::Replicate { on, primary_id } => write!(f, "make {on} replicate {primary_id}"),
             Self::Failover { on, primary_id, mode, proof } => {
-                write!(f, "tell {on} to fail over {primary_id}, {mode:?}")?;
-                proof.as_ref().map_or(Ok(()), |proof| write!(f, ", since {proof}"))
+                write!(f, "promote {on} to replace {primary_id}, {mode:?}")?;
+                proof.as_ref().map_or(Ok(()), |proof| write!(f, ", because {proof}"))
             }
             Self::DeclareDead { on, node_id, boot_id, config_epoch, evidence } => {
                 let pods: Vec<&str> = on.iter().map(|address| address.pod.as_str()).collect();
                 let pods = pods.join(", ");
                 write!(
                     f,
-                    "tell {pods} that {node_id} is dead (boot {boot_id}, epoch {config_epoch}): \
+                    "notify {pods} that {node_id} is dead (boot {boot_id}, epoch {config_epoch}): \
                      {evidence}"
                 )
             }
             Self::TellExternal { on, address } => match address.as_str() {
-                "" => write!(f, "tell {on} that nobody reaches it from outside any more"),
-                address => write!(f, "tell {on} that it is reached from outside at {address}"),
+                "" => write!(f, "clear the external address of {on}"),
+                address => write!(f, "set the external address of {on} to {address}"),
             },
             Self::MigrateSlots { source, target, slots } => {
-                write!(f, "tell {source} to migrate to {target} slots {}", slots_text(slots))
+                write!(f, "migrate from {source} to {target} slots {}", slots_text(slots))
             }
             Self::RepairSlots { on, slots, action } => {
-                write!(f, "tell {on} to {action} slots {}", slots_text(slots))
+                write!(f, "make {on} {action} slots {}", slots_text(slots))
             }
-            Self::CancelMigrations { source } => write!(f, "tell {source} to cancel migrations"),
+            Self::CancelMigrations { source } => write!(f, "cancel the migrations from {source}"),
             _ => Ok(()),
         }
     }
@@ -437,15 +437,15 @@ impl fmt::Display for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ContainerEnded { container_id } => {
-                write!(f, "container {container_id} has ended")
+                write!(f, "container {container_id} has exited")
             }
             Self::MachineGone { machine } => write!(f, "Kubernetes node {machine} is gone"),
             Self::MachineOutOfService { machine } => {
                 write!(f, "Kubernetes node {machine} is out of service")
             }
-            Self::NewerBoot { boot_id } => write!(f, "the node started anew as {boot_id}"),
-            Self::Lame => f.write_str("the node has lost its data"),
-            Self::Replaced { pod } => write!(f, "another node lives in {pod}"),
+            Self::NewerBoot { boot_id } => write!(f, "the node restarted with boot ID {boot_id}"),
+            Self::Lame => f.write_str("the node restarted without its data"),
+            Self::Replaced { pod } => write!(f, "{pod} now runs a different node"),
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     };
     if !place.is_some_and(stays) {
         let message =
-            format!("the annotation {ANNOTATION_FAILOVER} names it; there is no such pod");
+            format!("no such pod; correct or remove the annotation {ANNOTATION_FAILOVER}");
         plan.wait(WaitingFor::NoSuchPod, desired, message);
         return;
     }
@@ -31,7 +31,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
         return;
     }
     if is_busy(plan) {
-        let message = "it takes over when nothing else changes".to_owned();
+        let message = "the switchover will start when other operations finish".to_owned();
         plan.wait(WaitingFor::HandOver, desired, message);
         return;
     }
@@ -43,7 +43,7 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
     }
     match (successor, primary.filter(|primary| primary.is_serving_primary())) {
         (_, Some(primary)) if primary.slots.is_empty() => {
-            let message = "it takes over once its shard has slots".to_owned();
+            let message = "the switchover will start when the shard has slots".to_owned();
             plan.wait(WaitingFor::Rebalance, desired, message);
         }
         (Some(successor), Some(primary)) => plan.steps.push(Step::Failover {
@@ -54,8 +54,9 @@ pub(super) fn requested_switchover(context: &Context<'_>, plan: &mut Plan) {
         }),
         _ => {
             let obstacle = member.and_then(|member| context.what_keeps_from_leading(member));
-            let (reason, why) = obstacle.unwrap_or((WaitingFor::Sync, "both nodes must serve"));
-            plan.wait(reason, desired, format!("it cannot take over yet: {why}"));
+            let (reason, why) =
+                obstacle.unwrap_or((WaitingFor::Sync, "both nodes must be serving"));
+            plan.wait(reason, desired, format!("the pod cannot become primary yet: {why}"));
         }
     }
 }

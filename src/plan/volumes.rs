@@ -28,10 +28,10 @@ pub(super) fn grow(context: &Context<'_>, plan: &mut Plan) {
             });
         } else if (1..bytes).contains(&volume.capacity_bytes) {
             let message = if volume.waits_for_restart {
-                "the volume grows when its pod starts anew, which the annotation \
-                 holdfast.dev/restart brings about"
+                "the volume expansion completes when its pod restarts; run kubectl holdfast \
+                 restart"
             } else {
-                "the volume is being made larger"
+                "the volume is being expanded"
             };
             plan.wait(WaitingFor::Resize, &volume.name, message.to_owned());
         }

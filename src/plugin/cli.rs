@@ -27,7 +27,7 @@ pub(super) async fn open(
     let shards = cluster.status.iter().flat_map(|status| &status.shard_status);
     let leads = shards.map(|shard| shard.primary.as_str()).find(|pod| !pod.is_empty());
     let pod_name = pod.or(leads).ok_or_else(|| {
-        PluginError::Order(format!("{name} has no primary yet; kubectl holdfast status tells more"))
+        PluginError::Order(format!("{name} has no primary yet; see kubectl holdfast status"))
     })?;
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
     let pod = pods.get(pod_name).await.map_err(api_error(format!("read the Pod {pod_name}")))?;
@@ -44,7 +44,7 @@ pub(super) async fn open(
     if ended.success() {
         return Ok(());
     }
-    Err(PluginError::Order("the client ended with an error".to_owned()))
+    Err(PluginError::Order("the client exited with an error".to_owned()))
 }
 
 fn in_the_pod(session: &Session, pod: &str) -> Command {
@@ -65,7 +65,7 @@ async fn on_this_machine(
 ) -> Result<Command, PluginError> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     if cluster.spec.tls.as_ref().is_some_and(|tls| !tls.plaintext_port) {
-        let why = format!("{name} speaks TLS only: use redis-cli --tls with its certificates");
+        let why = format!("{name} accepts only TLS: use redis-cli --tls with its certificates");
         return Err(PluginError::Order(why));
     }
     if cluster.spec.auth.default_user.disabled {
@@ -74,7 +74,9 @@ async fn on_this_machine(
     }
     let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
     let endpoints = endpoints.ok_or_else(|| {
-        PluginError::Order(format!("{name} tells no password yet; see kubectl holdfast status"))
+        PluginError::Order(format!(
+            "{name} has no password Secret yet; see kubectl holdfast status"
+        ))
     })?;
     let password = session.password(&endpoints.password_secret, &endpoints.password_key).await?;
     let mut client = Command::new("redis-cli");

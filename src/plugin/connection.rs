@@ -20,19 +20,20 @@ use crate::runtime::link::exchange;
 /// What a person says of the way in.
 #[derive(Args)]
 pub(super) struct ConnectOptions {
-    /// The user to log in as; default: `default`.
+    /// User to authenticate as. Defaults to `default`.
     #[arg(long, requires = "address")]
     user: Option<String>,
-    /// Speaks TLS. Nodes that are known by an address must have the name given in --address.
+    /// Connect with TLS. Nodes that announce an IP address are verified against the host in
+    /// `--address`.
     #[arg(long, requires = "address")]
     tls: bool,
-    /// Authorities to trust, in PEM; default: those of this machine.
+    /// CA certificates to trust, in PEM format. Defaults to the system's.
     #[arg(long, requires = "tls", value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// A certificate to show, in PEM.
+    /// Client certificate, in PEM format.
     #[arg(long, requires = "tls", requires = "key", value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// Its key, in PEM.
+    /// Private key of the client certificate, in PEM format.
     #[arg(long, requires = "cert", value_name = "FILE")]
     key: Option<PathBuf>,
 }
@@ -64,7 +65,7 @@ impl Connector {
         password: Option<String>,
     ) -> Result<Self, String> {
         if options.user.is_some() && password.is_none() {
-            return Err("--user needs a password in REDISCLI_AUTH".to_owned());
+            return Err("--user requires a password in REDISCLI_AUTH".to_owned());
         }
         let tls = options.tls.then(|| tls_connector(options)).transpose()?;
         let tls = tls.map(|connector| (connector, host_of(address).to_owned()));

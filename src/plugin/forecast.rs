@@ -134,9 +134,13 @@ fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
     let used: u64 = shards.map(|shard| shard.used_bytes.unsigned_abs()).sum();
     let room = wish.room_bytes().map(|room| room.saturating_mul(wish.shards.into()));
     if let Some(room) = room.filter(|room| wish.shards < cluster.spec.shards && *room < used) {
-        all.insert(format!("the shards that stay hold {}, not {}", bytes(room), bytes(used)));
+        all.insert(format!(
+            "the remaining shards have room for {}, but the data takes {}",
+            bytes(room),
+            bytes(used)
+        ));
     }
-    let refused = all.into_iter().map(|why| format!("it will be refused: {why}"));
+    let refused = all.into_iter().map(|why| format!("the change will be refused: {why}"));
     refused.chain(memory_notes(cluster, &wish)).collect()
 }
 
@@ -177,29 +181,32 @@ fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
     let (spec, shards, replicas) = (&cluster.spec, next.shards, next.replicas_per_shard);
     let mut notes = Vec::new();
     if shards != spec.shards && next.rebalance.bandwidth_per_second.is_some() {
-        notes.push("small values take up to twice as long: deleting keeps to the rate".to_owned());
-    }
-    if shards > spec.shards && next.rebalance.policy == RebalancePolicy::Manual {
-        notes.push("new shards get slots when kubectl holdfast rebalance asks for it".to_owned());
-    }
-    if shards < 3 {
         notes.push(
-            "with fewer than three shards the nodes cannot elect: failovers wait for the operator"
+            "small values take up to twice as long, because deletions count against the bandwidth \
+             limit"
                 .to_owned(),
         );
     }
+    if shards > spec.shards && next.rebalance.policy == RebalancePolicy::Manual {
+        notes.push("new shards get no slots until you run kubectl holdfast rebalance".to_owned());
+    }
+    if shards < 3 {
+        notes.push(
+            "elections need at least 3 shards, so failover will depend on the operator".to_owned(),
+        );
+    }
     if replicas == 0 {
-        notes.push("without replicas a lost pod takes its shard along".to_owned());
+        notes.push("without replicas, losing a pod takes its shard down".to_owned());
     }
     let named = cluster.status.as_ref().map_or(0, |status| status.shard_status.len());
     if named < usize::from(spec.shards) {
         notes.push(format!(
-            "the status names {named} of {} shards: slots and bytes are too low",
+            "the status lists only {named} of {} shards, so slots and bytes are underestimated",
             spec.shards
         ));
     }
     if cluster.status.as_ref().is_none_or(|status| status.phase != "Ready") {
-        notes.push("the cluster is not Ready now: slots move when it is whole".to_owned());
+        notes.push("the cluster is not Ready; slots will move once it is healthy".to_owned());
     }
     notes
 }
@@ -214,19 +221,19 @@ impl fmt::Display for Forecast {
             self.cluster
         )?;
         let (more, less, replaced) = (self.pods_to_add, self.pods_to_remove, self.pods_to_replace);
-        writeln!(f, "  pods    {more} more, {less} less, {replaced} replaced")?;
+        writeln!(f, "  pods    {more} added, {less} removed, {replaced} replaced")?;
         let time = match self.seconds {
-            0 => "at once".to_owned(),
-            seconds @ 1..=119 => format!("some {seconds} s"),
-            seconds => format!("some {} minutes", seconds.div_ceil(60)),
+            0 => "immediate".to_owned(),
+            seconds @ 1..=119 => format!("about {seconds} s"),
+            seconds => format!("about {} minutes", seconds.div_ceil(60)),
         };
         let (slots, size) = (self.slots_to_move, bytes(self.bytes_to_move));
-        writeln!(f, "  slots   {slots} move, {size}")?;
+        writeln!(f, "  slots   {slots} to move, {size}")?;
         let is_unnoticed = replaced == 0 || replicas_then > 0;
         let meanwhile = if is_unnoticed {
-            "clients go on meanwhile"
+            "no downtime"
         } else {
-            "without replicas only by spec.update.noReplica Proceed, and each shard is down in turn"
+            "needs spec.update.noReplica: Proceed, and each shard is down while it restarts"
         };
         writeln!(f, "  time    {time}; {meanwhile}")?;
         self.notes.iter().try_for_each(|note| writeln!(f, "  note    {note}"))
@@ -264,7 +271,10 @@ mod tests {
         assert_eq!(to(json!({"shards": 3, "config": {"timeout": 5}})).pods_to_replace, 0);
         let small = to(json!({"shards": 2, "resources": {"limits": {"memory": "8Gi"}}}));
         assert_eq!(small.pods_to_replace, 4);
-        assert!(small.notes[0].contains("refused: the shards that stay hold 12"), "{small}");
+        assert!(
+            small.notes[0].contains("refused: the remaining shards have room for 12"),
+            "{small}"
+        );
         assert!(to(json!({"shards": 3, "maxMemory": "auto"})).notes[0].contains("spec.maxMemory"));
     }
 
@@ -296,7 +306,7 @@ mod tests {
         assert_eq!([1, 3, 8].map(seconds), [6 * 57, 2 * 57, 2 * 57]);
         let alone = json!({"shards": 3, "replicasPerShard": 0, "image": {"tag": "2"}});
         let told = forecast(&three_shards(), serde_json::from_value(alone).unwrap()).to_string();
-        assert!(told.contains("is down") && !told.contains("go on"), "{told}");
+        assert!(told.contains("is down") && !told.contains("no downtime"), "{told}");
     }
 
     #[test]
@@ -327,6 +337,6 @@ mod tests {
     fn nothing_moves_when_nothing_changes() {
         let forecast = counted(&three_shards(), None, None);
         assert_eq!((forecast.slots_to_move, forecast.seconds), (0, 0));
-        assert!(forecast.to_string().contains("0 move, 0 B\n  time    at once"));
+        assert!(forecast.to_string().contains("0 to move, 0 B\n  time    immediate"));
     }
 }

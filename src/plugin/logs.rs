@@ -21,16 +21,16 @@ use super::{Output, PluginError, Session, api_error};
 /// Which lines.
 #[derive(Args, Clone)]
 pub(super) struct LogOptions {
-    /// Goes on with what is said from now on, until it is interrupted.
+    /// Keep streaming new log lines.
     #[arg(short, long)]
     follow: bool,
-    /// Last lines of each node.
+    /// Number of recent lines to show from each node.
     #[arg(long, default_value_t = 50)]
     tail: i64,
-    /// Only this pod.
+    /// Show only this pod's log.
     #[arg(long)]
     pod: Option<String>,
-    /// What the life before this one has said.
+    /// Show the logs of the previous containers.
     #[arg(short, long, conflicts_with = "follow")]
     previous: bool,
 }
@@ -88,7 +88,7 @@ pub(super) async fn show(
         session.pods(name).await?.iter().map(ResourceExt::name_any).collect();
     names.retain(|pod| options.pod.as_ref().is_none_or(|wished| wished == pod));
     if names.is_empty() {
-        let which = options.pod.as_deref().unwrap_or("of any name");
+        let which = options.pod.as_deref().unwrap_or("yet");
         return Err(PluginError::Order(format!("{name} has no pod {which}")));
     }
     let (sender, mut lines) = mpsc::channel(1024);
@@ -138,7 +138,8 @@ async fn read(
     let mut lines = stream.lines();
     loop {
         let next = lines.try_next().await;
-        let next = next.map_err(|e| PluginError::Order(format!("the log of {pod} broke: {e}")))?;
+        let next =
+            next.map_err(|e| PluginError::Order(format!("failed to read the log of {pod}: {e}")))?;
         let Some(text) = next else { return Ok(()) };
         // Nobody reads any more.
         if sender.send(Line { pod: pod.clone(), text }).await.is_err() {

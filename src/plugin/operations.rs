@@ -42,7 +42,7 @@ pub(super) async fn failover(
     let cluster = session.cluster(name).await?;
     let status = cluster.status.clone().unwrap_or_default();
     if leads(&status, pod) {
-        session.say(format!("{pod} is the primary of its shard already."));
+        session.say(format!("{pod} is already the primary of its shard."));
         return Ok(());
     }
     let replicas = status.shard_status.iter().flat_map(|shard| &shard.replicas);
@@ -51,11 +51,11 @@ pub(super) async fn failover(
     let is_cut = status.shard_status.len() < usize::from(cluster.spec.shards);
     if !known.contains(&pod) && !is_cut {
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        let why = format!("{pod} is no replica of {name}; replicas are: {known}");
+        let why = format!("{pod} is not a replica of {name}; its replicas are: {known}");
         return Err(PluginError::Order(why));
     }
     annotate(session, name, ANNOTATION_FAILOVER, pod).await?;
-    let wanted = format!("{pod} leads its shard");
+    let wanted = format!("{pod} is the primary of its shard");
     follow(session, name, timeout, &wanted, |cluster, status| has_taken_over(cluster, status, pod))
         .await
 }
@@ -80,7 +80,7 @@ pub(super) async fn restart(
 ) -> Result<(), PluginError> {
     let before = session.cluster(name).await?.status.unwrap_or_default().target_revision;
     annotate(session, name, ANNOTATION_RESTART, &Timestamp::now().to_string()).await?;
-    follow(session, name, timeout, "every pod is new", |_, status| {
+    follow(session, name, timeout, "all pods were restarted", |_, status| {
         status.target_revision != before && is_uniform(status)
     })
     .await
@@ -93,7 +93,7 @@ pub(super) async fn rebalance(
     timeout: Duration,
 ) -> Result<(), PluginError> {
     annotate(session, name, ANNOTATION_REBALANCE, &Timestamp::now().to_string()).await?;
-    follow(session, name, timeout, "every shard has its share of the slots", |cluster, _| {
+    follow(session, name, timeout, "the slots are evenly distributed", |cluster, _| {
         !cluster.annotations().contains_key(ANNOTATION_REBALANCE)
     })
     .await
@@ -112,16 +112,11 @@ pub(super) async fn approve(
         return Err(PluginError::Order(why));
     }
     if is_uniform(&status) {
-        session.say(format!(
-            "Every pod of {name} is of the wished revision; nothing waits for approval."
-        ));
+        session.say(format!("All pods of {name} are up to date; there is nothing to approve."));
         return Ok(());
     }
     annotate(session, name, ANNOTATION_APPROVED, &status.target_revision).await?;
-    follow(session, name, timeout, "every pod is of the wished revision", |_, status| {
-        is_uniform(status)
-    })
-    .await
+    follow(session, name, timeout, "all pods are up to date", |_, status| is_uniform(status)).await
 }
 
 fn is_uniform(status: &RedisClusterStatus) -> bool {
@@ -133,10 +128,11 @@ pub(super) async fn pause(session: &Session, name: &str, paused: bool) -> Result
     edit(session, name, json!({"spec": {"paused": paused}})).await?;
     if paused {
         session.say(format!(
-            "{name} is paused: nothing is changed and nothing is mended until resume."
+            "{name} is paused. The operator applies no changes and repairs no failures until you \
+             resume it."
         ));
     } else {
-        session.say(format!("{name} is looked after again."));
+        session.say(format!("{name} is resumed."));
     }
     Ok(())
 }
@@ -161,14 +157,13 @@ pub(super) async fn fence(
             }
         }
         if !wished {
-            session.say(format!("{pod} is looked after again."));
+            session.say(format!("{pod} is no longer fenced."));
         } else if cluster.status.is_some_and(|status| leads(&status, pod)) {
-            session.say(format!(
-                "{pod} is fenced, and hands over its shard when a replica can take over."
-            ));
+            session.say(format!("{pod} is fenced and will switch over when a replica is ready."));
         } else {
-            session
-                .say(format!("{pod} is fenced: it is neither replaced nor removed until unfence."));
+            session.say(format!(
+                "{pod} is fenced and will not be replaced or removed until you unfence it."
+            ));
         }
         return Ok(());
     }
@@ -230,7 +225,7 @@ async fn follow(
     is_done: impl Fn(&RedisCluster, &RedisClusterStatus) -> bool,
 ) -> Result<(), PluginError> {
     if timeout.is_zero() {
-        session.say(format!("Ordered; kubectl holdfast status {name} tells how far it is."));
+        session.say(format!("Requested. Run kubectl holdfast status {name} to see the progress."));
         return Ok(());
     }
     let (began, mut printer) = (Instant::now(), Printer::default());
@@ -249,13 +244,13 @@ async fn follow(
             moved_at = Instant::now();
         }
         let why = if cluster.spec.paused {
-            Some(format!("{name} is paused; the order is carried out after resume"))
+            Some(format!("{name} is paused; the request will run after kubectl holdfast resume"))
         } else if has_begun && moved_at.elapsed() >= BLOCKED_FOR {
-            Some(format!("it does not go on by itself: {}", in_one_line(&status)))
+            Some(format!("the operation is blocked: {}", in_one_line(&status)))
         } else if !has_begun && began.elapsed() >= FIRST_STATUS_TIMEOUT {
-            Some("no operator has answered; is one running?".to_owned())
+            Some("the operator has not responded; check that it is running".to_owned())
         } else if began.elapsed() >= timeout {
-            Some("it is not done yet, and goes on without this program".to_owned())
+            Some("timed out waiting; the operator continues in the background".to_owned())
         } else {
             None
         };

@@ -26,7 +26,8 @@ fn phase(status: &RedisClusterStatus) -> Cell {
 
 /// A line for each cluster.
 pub(super) fn overview(clusters: &[RedisCluster], with_namespace: bool, colours: bool) -> String {
-    let mut header = vec!["NAME", "STATUS", "SHARDS", "NODES", "SLOTS", "KEYS", "MEMORY", "NOW"];
+    let mut header =
+        vec!["NAME", "STATUS", "SHARDS", "NODES", "SLOTS", "KEYS", "MEMORY", "OPERATION"];
     if with_namespace {
         header.insert(0, "NAMESPACE");
     }
@@ -84,8 +85,7 @@ pub(super) fn in_one_line(status: &RedisClusterStatus) -> String {
 pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> String {
     let Some(status) = &cluster.status else {
         return format!(
-            "{} has no status yet: no operator has looked at it. Is one running, and does it \
-             watch the namespace {}?\n",
+            "{} has no status yet. Check that the operator is running and watches namespace {}.\n",
             cluster.name_any(),
             cluster.namespace().unwrap_or_default()
         );
@@ -100,7 +100,7 @@ pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> Str
         status.slots.assigned
     );
     if status.observed_generation != cluster.metadata.generation.unwrap_or_default() {
-        text += "The last edit of the object has not been looked at yet.\n";
+        text += "The operator has not processed the latest spec yet.\n";
     }
     if let Some(operation) = &status.operation {
         let _ = writeln!(text, "{}", in_one_line(status));
@@ -116,11 +116,11 @@ pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> Str
         };
         let _ = writeln!(text, "Clients: {}, {login}", endpoints.service);
         if !endpoints.external.is_empty() {
-            let _ = writeln!(text, "Clients outside: {}", endpoints.external.join(", "));
+            let _ = writeln!(text, "External clients: {}", endpoints.external.join(", "));
         }
     }
     if let Some(certificate) = &status.certificate {
-        let _ = writeln!(text, "TLS: the certificate is good until {}", certificate.not_after);
+        let _ = writeln!(text, "TLS: the certificate is valid until {}", certificate.not_after);
     }
     if !status.node_image.is_empty() && status.current_revision == status.target_revision {
         let image = crate::validate::image(&cluster.spec.image, &status.node_image);
@@ -129,7 +129,7 @@ pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> Str
     if !status.newer_node_image.is_empty() {
         let _ = writeln!(
             text,
-            "The operator brings a newer node image, {}: kubectl holdfast restart {} takes it",
+            "A newer node image is available: {}. Run kubectl holdfast restart {} to roll it out.",
             status.newer_node_image,
             cluster.name_any()
         );
@@ -249,6 +249,6 @@ mod tests {
     fn without_an_operator_that_is_said() {
         let mut cluster = cluster();
         cluster.status = None;
-        assert!(whole(&cluster, false, false).contains("no operator has looked at it"));
+        assert!(whole(&cluster, false, false).contains("Check that the operator is running"));
     }
 }

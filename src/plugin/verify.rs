@@ -107,7 +107,7 @@ async fn ask(connection: &mut Connection, words: &[&str]) -> Result<String, Stri
     match connection.ask(&cmd).await? {
         Value::BulkString(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
         Value::VerbatimString { text, .. } => Ok(text),
-        other => Err(format!("{words:?} was answered with {other:?}")),
+        other => Err(format!("unexpected reply to {words:?}: {other:?}")),
     }
 }
 
@@ -125,7 +125,7 @@ async fn query_view(
         let ok = info.contains("cluster_state:ok");
         Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, places))
     };
-    timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err("no answer in time".to_owned()))
+    timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err("timed out".to_owned()))
 }
 
 /// Views of all nodes of which the one at this address tells.
@@ -201,7 +201,7 @@ async fn route_to(
     let said = first.ok().and_then(Result::ok).flatten().unwrap_or_default();
     // `Forwarding from 127.0.0.1:40123 -> 16380`
     let address = said.strip_prefix("Forwarding from ").and_then(|rest| rest.split(' ').next());
-    let address = address.ok_or("kubectl port-forward did not open a way to it")?.to_owned();
+    let address = address.ok_or("kubectl port-forward failed to open a tunnel")?.to_owned();
     Ok((address, Some(PortForward { _kubectl: forward, _said: lines })))
 }
 
@@ -228,13 +228,13 @@ fn difference(view: &View, common: &View) -> Option<String> {
         match view.nodes.get(id) {
             None => return Some(format!("does not know {short}")),
             Some(own) if own.primary_id != entry.primary_id => {
-                return Some(format!("sees {short} in another role"));
+                return Some(format!("disagrees on the role of {short}"));
             }
             Some(own) if own.slots != entry.slots => {
-                return Some(format!("gives {short} the slots {:?}", own.slots));
+                return Some(format!("assigns slots {:?} to {short}", own.slots));
             }
             Some(own) if own.failed != entry.failed => {
-                return Some(format!("differs on whether {short} has failed"));
+                return Some(format!("disagrees on whether {short} has failed"));
             }
             Some(_) => {}
         }
@@ -246,7 +246,7 @@ fn difference(view: &View, common: &View) -> Option<String> {
 /// Prints the views and their differences; an error when the cluster is not whole.
 pub(super) fn print_comparison(views: &[View], as_json: bool) -> Result<(), PluginError> {
     let Some(common) = common(views) else {
-        return Err(PluginError::Views("no node could be asked".to_owned()));
+        return Err(PluginError::Views("no node is reachable".to_owned()));
     };
     let mut is_whole = common.slots() == 16384;
     let row = |view: &View| {
@@ -274,7 +274,7 @@ pub(super) fn print_comparison(views: &[View], as_json: bool) -> Result<(), Plug
     if is_whole {
         return Ok(());
     }
-    Err(PluginError::Views("the cluster is not whole, or its nodes do not agree".to_owned()))
+    Err(PluginError::Views("the cluster is unhealthy, or its nodes disagree".to_owned()))
 }
 
 #[cfg(test)]
@@ -313,7 +313,7 @@ dd :0@0 master,noaddr - 0 0 0 disconnected
         ];
         let common = common(&all).unwrap();
         assert_eq!(difference(&all[0], common), None);
-        assert_eq!(difference(&all[1], common).unwrap(), "sees cc in another role");
+        assert_eq!(difference(&all[1], common).unwrap(), "disagrees on the role of cc");
         assert_eq!(difference(&all[3], common).unwrap(), "no answer");
         assert!(print_comparison(&all, false).is_err());
     }

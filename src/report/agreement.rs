@@ -27,10 +27,7 @@ pub(super) fn first_difference(
     }
     let wished = usize::from(cluster.shards) * (usize::from(cluster.replicas_per_shard) + 1);
     if observed.pods.len() != wished || topology.members.len() != wished {
-        return Some(format!(
-            "there are {} pods, and {wished} are wished for",
-            observed.pods.len()
-        ));
+        return Some(format!("there are {} pods, but {wished} are desired", observed.pods.len()));
     }
     let everybody: BTreeSet<NodeId> = topology.members.keys().copied().collect();
     topology.members.values().find_map(|member| view_differs(topology, &everybody, member))
@@ -45,7 +42,7 @@ fn shard_differs(
     for ordinal in 0..=cluster.replicas_per_shard {
         let name = pod_name(&cluster.name, shard, ordinal);
         let Some(member) = members.iter().find(|member| member.pod.ordinal == ordinal) else {
-            return Some(format!("the node in {name} does not answer"));
+            return Some(format!("the node in {name} does not respond"));
         };
         if member.state.boot != BootState::Ready || !member.pod.ready || member.pod.deleting {
             return Some(format!("{name} is not ready"));
@@ -68,18 +65,22 @@ fn view_differs(
 ) -> Option<String> {
     let name = &member.pod.name;
     if !member.state.cluster_ok || member.state.slots_assigned != SLOTS {
-        return Some(format!("in the view of {name} the cluster is not ok"));
+        return Some(format!("{name} does not report cluster_state:ok with all slots assigned"));
     }
     let known: BTreeSet<NodeId> = member.peers.keys().copied().chain([member.id]).collect();
     if known != *everybody {
-        return Some(format!("{name} knows {} nodes of {}", known.len(), everybody.len()));
+        return Some(format!(
+            "{name} knows {} nodes, but the cluster has {}",
+            known.len(),
+            everybody.len()
+        ));
     }
     let wrong = member.peers.iter().find(|(id, peer)| {
         topology.members.get(id).is_none_or(|other| !is_seen_right(other, peer))
     });
     let (id, _) = wrong?;
     let other = topology.members.get(id).map_or("a node", |other| other.pod.name.as_str());
-    Some(format!("{name} sees {other} otherwise than it sees itself"))
+    Some(format!("{name} has an outdated view of {other}"))
 }
 
 fn is_seen_right(member: &Member<'_>, peer: &PeerState) -> bool {

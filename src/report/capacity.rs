@@ -27,7 +27,7 @@ impl Facts<'_, '_> {
                            spec.resources.limits.memory";
             // A LimitRange shows only in the pods.
             if self.observed.pods.is_empty() {
-                return no("NoPods", "no pod exists yet that could show a memory limit");
+                return no("NoPods", "the memory limit is unknown until a pod exists");
             }
             return no("NoMemoryLimit", message);
         };
@@ -67,7 +67,7 @@ impl Facts<'_, '_> {
 
     pub(super) fn pods_blocked(&self) -> Judgement {
         let Some(obstacle) = self.observed.obstacles.first() else {
-            return no("NoPodBlocked", "Kubernetes reports no reason why a pod cannot run");
+            return no("NoPodBlocked", "Kubernetes reports no problem with any pod");
         };
         let reason = match obstacle.kind {
             ObstacleKind::PodRefused => "PodRefused",

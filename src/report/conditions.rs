@@ -1,7 +1,7 @@
 //! Each condition: does it hold, why, and since when.
 //!
 //! Messages name pods and shards but no figures that change by themselves. The reasons are
-//! listed in docs/conditions.md.
+//! listed in docs/reference/conditions.md.
 
 use holdfast_wire::state::{NodeState, revision_of};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -116,8 +116,8 @@ impl<'f, 'a> Facts<'f, 'a> {
     pub(super) fn name_conflicts(&self) -> Option<String> {
         let all = self.plan.waiting_on.iter().filter(|w| w.reason == WaitingFor::NameConflict);
         let named: Vec<String> = all.take(8).map(ToString::to_string).collect();
-        let remedy = "The operator changes only what it has created: remove or rename each, or \
-                      give the cluster another name";
+        let remedy = "The operator modifies only objects that it created: delete or rename these, \
+                      or choose another name for the cluster";
         (!named.is_empty()).then(|| format!("{}. {remedy}", named.join("; ")))
     }
 
@@ -126,7 +126,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             return (false, "Blocked", message);
         }
         match &self.difference {
-            None => yes("AllViewsAgree", "every node's own view is as wished"),
+            None => yes("AllViewsAgree", "all nodes agree on the desired topology"),
             Some(difference) => match self.waiting(NEEDS_A_PERSON) {
                 Some(waiting) => (false, "Blocked", waiting.to_string()),
                 None => match self.plan.slot_repair() {
@@ -152,7 +152,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             || self.plan.waiting_on.iter().any(|waiting| !NEEDS_A_PERSON.contains(&waiting.reason));
         match self.operation_kind().filter(|_| is_under_way) {
             Some(kind) => (true, kind, self.difference.clone().unwrap_or_default()),
-            None => no("AtRest", "nothing is being changed"),
+            None => no("AtRest", "no operation is in progress"),
         }
     }
 
@@ -165,11 +165,11 @@ impl<'f, 'a> Facts<'f, 'a> {
             let leader = match self.topology.leader(shard) {
                 Leader::Member(leader) if leader.is_serving_primary() => leader,
                 Leader::Nobody => continue,
-                _ => return (true, "ShardDown", format!("{name} has no primary that serves")),
+                _ => return (true, "ShardDown", format!("{name} has no serving primary")),
             };
             let synced = self.topology.replicas_of(leader.id).filter(|replica| replica.is_synced());
             if synced.count() < usize::from(self.cluster.replicas_per_shard) {
-                return (true, "ReplicaMissing", format!("{name} lacks a replica in sync"));
+                return (true, "ReplicaMissing", format!("{name} has too few replicas in sync"));
             }
         }
         no("AllCopiesInSync", "every shard has its primary and its replicas")
@@ -192,13 +192,13 @@ impl<'f, 'a> Facts<'f, 'a> {
             return (false, "ForeignState", waiting.to_string());
         }
         if !self.topology.foreign.is_empty() {
-            return no("NodesUnknown", "a pod's node is not in the cluster yet");
+            return no("NodesUnknown", "a node has not joined the cluster yet");
         }
         if let Some(ghost) = self.topology.heard.keys().next() {
             return (
                 false,
                 "NodeMissing",
-                format!("the nodes speak of {ghost}, which does not answer"),
+                format!("node {ghost} is listed by its peers but does not respond"),
             );
         }
         let members: Vec<_> = self.topology.members.values().collect();
@@ -209,8 +209,8 @@ impl<'f, 'a> Facts<'f, 'a> {
             Some(member) => {
                 (false, "NodesUnknown", format!("{} does not know every node", member.pod.name))
             }
-            None if members.is_empty() => no("NoNodes", "no node answers"),
-            None => yes("NodesAgree", "all nodes know each other and nobody else"),
+            None if members.is_empty() => no("NoNodes", "no node responds"),
+            None => yes("NodesAgree", "all nodes know each other and no other node"),
         }
     }
 
@@ -231,10 +231,10 @@ impl<'f, 'a> Facts<'f, 'a> {
         });
         let remains = away && self.observed.stateful_sets.iter().any(|set| goes(set.shard));
         match (planned || running || remains, away) {
-            (true, true) => yes("ShardsGoing", "shards are emptied and removed"),
-            (true, false) => yes("SlotsMoving", "slots move to even out the shards"),
+            (true, true) => yes("ShardsGoing", "shards are being drained and removed"),
+            (true, false) => yes("SlotsMoving", "slots are being rebalanced"),
             (false, true) => no("NoShardGoes", "no shard is being removed"),
-            (false, false) => no("SlotsAtRest", "no slots move between shards that stay"),
+            (false, false) => no("SlotsAtRest", "no slots are being rebalanced"),
         }
     }
 
@@ -249,17 +249,18 @@ impl<'f, 'a> Facts<'f, 'a> {
                 };
                 (true, reason, waiting.to_string())
             }
-            None => no("NotBlocked", "nothing keeps pods from being replaced"),
+            None => no("NotBlocked", "nothing blocks a rolling update"),
         }
     }
 
     fn no_redundancy(&self) -> Judgement {
         if self.cluster.replicas_per_shard == 0 {
-            let message = "a primary that is lost has no replica to take its place; to drain a \
-                           machine, set spec.replicasPerShard to 1 for the while";
+            let message = "there is no replica to replace a failed primary; set \
+                           spec.replicasPerShard to 1 or more, at least while you drain a \
+                           Kubernetes node";
             yes("NoReplicasWished", message)
         } else {
-            no("ReplicasWished", "every primary shall have replicas")
+            no("ReplicasWished", "the spec requires replicas for every primary")
         }
     }
 
@@ -277,39 +278,46 @@ impl<'f, 'a> Facts<'f, 'a> {
         if let Some(message) = disk_fault(self.topology, |_| true) {
             return (true, "DiskWriteFailed", message);
         }
-        no("NoRisk", "nothing that goes on could lose data")
+        no("NoRisk", "no risk of data loss was detected")
     }
 
     fn quorum_size(&self) -> Judgement {
         if self.cluster.shards < 3 {
-            no("FewerThanThreeShards", "the nodes cannot elect; the operator promotes replicas")
+            no(
+                "FewerThanThreeShards",
+                "elections need at least 3 shards, so failover depends on the operator",
+            )
         } else {
-            yes("ThreeShardsOrMore", "the nodes elect by themselves")
+            yes("ThreeShardsOrMore", "there are enough shards for the nodes to hold elections")
         }
     }
 
     fn paused(&self) -> Judgement {
         if self.cluster.paused {
-            yes("SpecPaused", "spec.paused is true: nothing is changed")
+            yes(
+                "SpecPaused",
+                "spec.paused is true: the operator applies no changes and repairs no failures",
+            )
         } else {
-            no("NotPaused", "the operator works")
+            no("NotPaused", "reconciliation is active")
         }
     }
 
     fn fenced(&self) -> Judgement {
         let fenced = &self.cluster.fenced;
         let Some(first) = fenced.first() else {
-            return no("NoNodeFenced", "the operator looks after every node");
+            return no("NoNodeFenced", "no pod is fenced");
         };
         let leads =
             |member: &&Member<'_>| fenced.contains(&member.pod.name) && !member.slots.is_empty();
         if let Some(leader) = self.topology.members.values().find(leads) {
-            let message = format!("{} is fenced and still leads its shard", leader.pod.name);
+            let message =
+                format!("{} is fenced but is still the primary of its shard", leader.pod.name);
             return (true, "FencedNodeLeads", message);
         }
         let message = match fenced.len() {
-            1 => format!("{first} is left as it is"),
-            many => format!("{many} pods are left as they are, among them {first}"),
+            1 => format!("{first} is fenced and will not be replaced or removed"),
+            many => format!("{many} pods are fenced, including {first}"),
         };
         (true, "NodesFenced", message)
     }
@@ -320,7 +328,11 @@ impl<'f, 'a> Facts<'f, 'a> {
         }
         let pending = self.pending_restart().join(", ");
         if !pending.is_empty() {
-            return (false, "RestartPending", format!("pods are replaced for {pending}"));
+            return (
+                false,
+                "RestartPending",
+                format!("a rolling restart is needed to apply {pending}"),
+            );
         }
         let recorded = self.observed.carried.cluster_id.as_deref();
         let cluster_id = recorded.and_then(|id| id.parse().ok());
@@ -345,16 +357,19 @@ impl<'f, 'a> Facts<'f, 'a> {
             password.is_some_and(|wished| !has.is_empty() && wished.split(' ').next() != Some(has))
         };
         if let Some(member) = self.topology.members.values().find(is_behind) {
-            let message = format!("{} has another password of the default user", member.pod.name);
+            let message = format!(
+                "{} has not loaded the default user's current password yet",
+                member.pod.name
+            );
             return (false, "NodesPending", message);
         }
         // Without any user there is no file, and so no revision.
         let is_none = |member: &Member<'_>| member.state.users_revision.is_empty();
         if cluster.users.is_empty() && self.topology.members.values().any(is_none) {
-            return yes("NodesAgree", "no users are wished for");
+            return yes("NodesAgree", "spec.auth.users is empty");
         }
         let report = |state: &'f NodeState| (&state.users_revision, &state.users_fault);
-        self.taken_over(&wished, report, "RuleRefused", "the users of spec.auth.users")
+        self.taken_over(&wished, report, "RuleRefused", "the users in spec.auth.users")
     }
 
     /// Whether every node says that it has taken over this revision of a file.
@@ -368,14 +383,18 @@ impl<'f, 'a> Facts<'f, 'a> {
         for member in self.topology.members.values() {
             let (revision, fault) = report(member.state);
             if !fault.is_empty() {
-                return (false, refused, format!("{} refuses a part: {fault}", member.pod.name));
+                return (
+                    false,
+                    refused,
+                    format!("{} rejected a setting: {fault}", member.pod.name),
+                );
             }
             if revision != wished {
-                let message = format!("{} has not taken over {what} yet", member.pod.name);
+                let message = format!("{} has not applied {what} yet", member.pod.name);
                 return (false, "NodesPending", message);
             }
         }
-        (true, "NodesAgree", format!("every node has taken over {what}"))
+        (true, "NodesAgree", format!("every node has applied {what}"))
     }
 
     fn tls_ready(&self) -> Judgement {
@@ -390,13 +409,13 @@ impl<'f, 'a> Facts<'f, 'a> {
             return (false, "CertificateRefused", format!("{name} reports: {fault}"));
         }
         let Some(shown) = self.certificate() else {
-            return no("CertificateUnusable", "it was not looked at yet");
+            return no("CertificateUnusable", "the certificate has not been checked yet");
         };
         let when = super::date(shown.not_after_ms);
         if shown.not_after_ms <= self.observed.at_ms {
-            (false, "CertificateExpired", format!("it has expired at {when}"))
+            (false, "CertificateExpired", format!("the certificate expired at {when}; renew it"))
         } else {
-            (true, "CertificateValid", format!("it is good until {when}"))
+            (true, "CertificateValid", format!("the certificate is valid until {when}"))
         }
     }
 
@@ -406,7 +425,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         let waited = || self.waiting(&[WaitingFor::Resize]).map(ToString::to_string);
         match asked.or_else(waited) {
             Some(message) => (true, "VolumesGrowing", message),
-            None => no("SizesAsWished", "every volume is as large as wished"),
+            None => no("SizesAsWished", "every volume has the desired size"),
         }
     }
 }

@@ -46,7 +46,8 @@ fn of_primaries(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> V
     let shards = standing.shard_status.iter().zip(&status.shard_status);
     let changed = shards
         .filter(|(old, new)| standing.formed && new.slot_count > 0 && new.primary != old.primary);
-    let told = changed.map(|(_, new)| format!("{} leads shard {} now", new.primary, new.id));
+    let told =
+        changed.map(|(_, new)| format!("{} is now the primary of shard {}", new.primary, new.id));
     told.map(|text| note(false, "PrimaryChanged", text)).collect()
 }
 
@@ -67,28 +68,31 @@ pub(super) fn name_pods(events: &mut [EventNote], observed: &Observed) {
 pub(super) fn of_deletion(observed: &Observed, outcome: &Outcome) -> Option<EventNote> {
     let is_let_go = observed.deleting && outcome.done.contains(&Step::RemoveFinalizer);
     let left = observed.volumes.iter().find(|volume| is_let_go && volume.deleting)?;
-    let text = format!("volume claim {} is still in use; it goes when its pod does", left.name);
+    let text = format!(
+        "PersistentVolumeClaim {} is still in use and will be deleted with its pod",
+        left.name
+    );
     Some(note(true, "DeletionTimedOut", text))
 }
 
 fn of_step(step: &Step) -> Option<EventNote> {
     Some(match step {
-        Step::DeclareDead { node_id, evidence, .. } => {
-            note(true, "PrimaryDead", format!("told the nodes that {node_id} is dead: {evidence}"))
-        }
+        Step::DeclareDead { node_id, evidence, .. } => note(
+            true,
+            "PrimaryDead",
+            format!("notified the nodes that {node_id} is dead: {evidence}"),
+        ),
         Step::Failover { on, mode, primary_id, .. } => {
-            let text = format!("ordered {} to take over from {primary_id}", on.pod);
+            let text = format!("promoting {} to replace {primary_id}", on.pod);
             match mode {
                 FailoverMode::Graceful => note(false, "HandOverOrdered", text),
                 FailoverMode::Force => note(true, "FailoverOrdered", text),
                 FailoverMode::Takeover => note(true, "TakeoverOrdered", text),
             }
         }
-        Step::Adopt { former, .. } => note(
-            false,
-            "VolumesAdopted",
-            format!("volumes of the former cluster {former} are used"),
-        ),
+        Step::Adopt { former, .. } => {
+            note(false, "VolumesAdopted", format!("adopted the volumes of former cluster {former}"))
+        }
         Step::DeletePod { name, why, .. } => {
             note(false, "PodReplaced", format!("deleted pod {name}: {why}"))
         }
@@ -96,13 +100,15 @@ fn of_step(step: &Step) -> Option<EventNote> {
             note(false, "ShardRemoved", format!("deleted StatefulSet {name}"))
         }
         Step::DeleteVolume { name, .. } => {
-            note(false, "VolumeDeleted", format!("deleted volume claim {name}"))
+            note(false, "VolumeDeleted", format!("deleted PersistentVolumeClaim {name}"))
         }
-        Step::Forget { node_id, .. } => {
-            note(false, "NodeForgotten", format!("the nodes forget {node_id}, which is gone"))
-        }
+        Step::Forget { node_id, .. } => note(
+            false,
+            "NodeForgotten",
+            format!("removed {node_id} from the cluster because it no longer exists"),
+        ),
         Step::MigrateSlots { source, target, .. } => {
-            note(false, "SlotsMoving", format!("slots move from {} to {target}", source.pod))
+            note(false, "SlotsMoving", format!("migrating slots from {} to {target}", source.pod))
         }
         Step::RepairSlots { on, slots, action } if action.is_final() => {
             let (pod, slots) = (&on.pod, slots.len());
@@ -112,25 +118,40 @@ fn of_step(step: &Step) -> Option<EventNote> {
                 format!("repaired {slots} slots on {pod} after a manual change"),
             )
         }
-        Step::CancelMigrations { source } => {
-            note(false, "MigrationCancelled", format!("{} stops giving slots", source.pod))
-        }
+        Step::CancelMigrations { source } => note(
+            false,
+            "MigrationCancelled",
+            format!("cancelled the slot migrations from {}", source.pod),
+        ),
         Step::GiveUp { node_id, .. } => note(
             true,
             "CopiesLost",
-            format!("{node_id} is dead and no copy of its slots is left; they come back empty"),
+            format!(
+                "{node_id} is dead and has no replica with its data; its slots will be reassigned \
+                 empty"
+            ),
         ),
         Step::FreeSlots { node_id, .. } => note(
             true,
             "CopiesLost",
-            format!("{node_id} is lame and no copy of its slots is left; they come back empty"),
+            format!(
+                "{node_id} restarted without its data and has no replica with a copy; its slots \
+                 will be reassigned empty"
+            ),
         ),
         Step::AddSlots { on, slots, lost: true } => {
             let slots = slots_text(slots);
-            note(true, "DataLost", format!("{} got slots {slots} empty: no copy is left", on.pod))
+            note(
+                true,
+                "DataLost",
+                format!(
+                    "reassigned slots {slots} empty to {}: no copy of their data is left",
+                    on.pod
+                ),
+            )
         }
         Step::AddSlots { on, .. } => {
-            note(false, "SlotsAssigned", format!("{} got slots that had no owner", on.pod))
+            note(false, "SlotsAssigned", format!("assigned unowned slots to {}", on.pod))
         }
         _ => return None,
     })
@@ -160,7 +181,11 @@ fn of_conditions(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> 
         } else if is(ConditionType::Ready) && condition.reason == "InvalidSpec" {
             events.push(note(true, "InvalidSpec", condition.message.clone()));
         } else if is(ConditionType::Ready) && holds {
-            events.push(note(false, "Ready", "the cluster is as wished".to_owned()));
+            events.push(note(
+                false,
+                "Ready",
+                "the cluster is ready and matches its spec".to_owned(),
+            ));
         }
     }
     events

@@ -74,7 +74,7 @@ impl IncidentLog {
             let mut slots = slots_text(slots);
             slots.truncate(200);
             let message = format!(
-                "shard {} got slots {slots} back empty, since no copy was left{}",
+                "slots {slots} were reassigned empty to shard {} because no copy was left{}",
                 now.shard,
                 had.unwrap_or_default()
             );

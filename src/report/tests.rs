@@ -269,7 +269,7 @@ fn a_cluster_is_degraded_when_a_copy_is_missing_for_long_and_nothing_mends_it() 
     fixture.plan.waiting_on.push(Waiting {
         reason: WaitingFor::PodRunning,
         about: "cache-0-1".into(),
-        message: "the pod has no address yet".into(),
+        message: "the pod has no IP address yet".into(),
     });
     for (later_ms, phase) in [(0, "Healing"), (29_000, "Healing"), (1000, "Degraded")] {
         fixture.observed.at_ms += later_ms;

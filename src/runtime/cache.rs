@@ -371,7 +371,7 @@ impl Watching<'_> {
                         let kind = K::kind(&());
                         tracing::warn!(
                             target: LOG, %kind, error = %e,
-                            "A watch broke and is started anew."
+                            "A watch failed; restarting it."
                         );
                         continue;
                     }
@@ -413,7 +413,7 @@ impl Watching<'_> {
                         tracing::warn!(target: LOG,
                             kind = "RedisCluster",
                             error = %e,
-                            "A watch broke and is started anew."
+                            "A watch failed; restarting it."
                         );
                         continue;
                     }
@@ -441,7 +441,7 @@ fn readable(event: Event<DynamicObject>, caches: &Caches) -> Option<Event<RedisC
             Err(error) => {
                 tracing::warn!(
                     target: LOG, name, error,
-                    "A RedisCluster cannot be read; left alone."
+                    "Failed to parse a RedisCluster; skipping it."
                 );
                 return None;
             }

@@ -59,7 +59,7 @@ pub enum LeaseError {
         source: Box<kube::Error>,
     },
     /// The API server did not answer in time.
-    #[error("failed to write Lease {name}: no answer in time")]
+    #[error("failed to write Lease {name}: timed out")]
     Deadline {
         /// Name of the Lease.
         name: String,
@@ -138,16 +138,16 @@ pub async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
                 if holder != logged_holder {
                     tracing::info!(
                         target: LOG, holder,
-                        "Another operator leads; this one stands by."
+                        "Another operator is the leader; standing by."
                     );
                     logged_holder = holder;
                 }
             }
-            Ok(Err(e)) => tracing::warn!(target: LOG, error = %e, "The Lease could not be taken."),
+            Ok(Err(e)) => tracing::warn!(target: LOG, error = %e, "Failed to acquire the Lease."),
             Err(_) => {
                 tracing::warn!(
                     target: LOG,
-                    "The API server did not answer about the Lease in time."
+                    "Timed out acquiring the Lease."
                 );
             }
         }
@@ -170,7 +170,7 @@ async fn attempt(
         return match api.create(&PostParams::default(), &fresh).await {
             Ok(lease) => Ok(Attempt::Taken(lease)),
             Err(kube::Error::Api(status)) if status.code == 409 => {
-                Ok(Attempt::HeldBy("somebody who was faster".to_owned()))
+                Ok(Attempt::HeldBy("another operator".to_owned()))
             }
             Err(e) => Err(Box::new(e)),
         };
@@ -182,7 +182,7 @@ async fn attempt(
     match api.replace(&settings.name, &PostParams::default(), &wished).await {
         Ok(lease) => Ok(Attempt::Taken(lease)),
         Err(kube::Error::Api(status)) if status.code == 409 => {
-            Ok(Attempt::HeldBy("somebody who was faster".to_owned()))
+            Ok(Attempt::HeldBy("another operator".to_owned()))
         }
         Err(e) => Err(Box::new(e)),
     }
@@ -269,7 +269,7 @@ impl Leadership {
             if matches!(e, LeaseError::Lost { .. }) || !self.is_valid() {
                 return e;
             }
-            tracing::warn!(target: LOG, error = %e, "The Lease was not renewed; trying again.");
+            tracing::warn!(target: LOG, error = %e, "Failed to renew the Lease; retrying.");
         }
     }
 
@@ -330,7 +330,7 @@ impl Leadership {
         match tokio::time::timeout(self.settings.retry_period, write).await {
             Ok(Ok(lease)) => Ok(lease),
             Ok(Err(kube::Error::Api(status))) if status.code == 409 => {
-                Err(LeaseError::Lost { name: name(), holder: "somebody else".to_owned() })
+                Err(LeaseError::Lost { name: name(), holder: "another operator".to_owned() })
             }
             Ok(Err(e)) => Err(LeaseError::Api { name: name(), source: Box::new(e) }),
             Err(_) => Err(LeaseError::Deadline { name: name() }),

@@ -58,10 +58,10 @@ impl Endpoint {
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 pub enum LinkError {
     /// Nothing came back in time. Whether the command was carried out is not known.
-    #[error("no answer from {0} within one second")]
+    #[error("no reply from {0} within 1 second")]
     Deadline(SocketAddr),
     /// The connection could not be made, or it broke.
-    #[error("failed to speak with {address}: {reason}")]
+    #[error("failed to communicate with {address}: {reason}")]
     Broken {
         /// Whom the operator spoke with.
         address: SocketAddr,
@@ -79,7 +79,7 @@ pub enum LinkError {
         reason: String,
     },
     /// Another node than the one that was meant answers there; nothing was sent to it.
-    #[error("{address} is somebody else: {reason}")]
+    #[error("{address} is not the expected node: {reason}")]
     OtherNode {
         /// Whom the operator spoke with.
         address: SocketAddr,
@@ -87,7 +87,7 @@ pub enum LinkError {
         reason: String,
     },
     /// The node has seen the token of a later operator.
-    #[error("{address} has seen a later operator: {reason}")]
+    #[error("{address} has seen a newer operator leader: {reason}")]
     Fenced {
         /// Whom the operator spoke with.
         address: SocketAddr,
@@ -236,7 +236,7 @@ async fn fence_and_identify(
         Value::BulkString(id) if id == node_id.as_bytes() => Ok(()),
         Value::SimpleString(id) if id == node_id => Ok(()),
         other => {
-            let reason = format!("{node_id} was expected there, not {other:?}");
+            let reason = format!("expected node {node_id}, found {other:?}");
             Err(LinkError::OtherNode { address: at.socket(), reason })
         }
     }

@@ -104,7 +104,7 @@ pub(super) fn check(wish: &BTreeMap<String, Amount>, faults: &mut Faults) -> Eng
             _ => {
                 let known: Vec<&str> = LIVE.iter().chain(AT_START).map(|row| row.0).collect();
                 let known = known.join(", ");
-                faults.add(path, format!("is not one of the options that may be set: {known}"));
+                faults.add(path, format!("is not a supported directive; supported are: {known}"));
                 continue;
             }
         };
@@ -145,7 +145,7 @@ impl Form {
             Self::Bytes(least) => format!("at least {least} bytes, such as 64mb or 64Mi"),
             Self::BytesOrPercent => "a size such as 64mb, a percentage, or 0".to_owned(),
             Self::Word(words) => format!("one of {}", words.join(", ")),
-            Self::Letters(letters) => format!("made of the letters {letters}"),
+            Self::Letters(letters) => format!("a combination of the characters {letters}"),
         }
     }
 }

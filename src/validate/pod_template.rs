@@ -23,18 +23,22 @@ pub(super) fn check(wish: &PodTemplate, faults: &mut Faults) {
     }
     for (name, value) in &wish.labels {
         if !value.is_empty() && !is_word(value) {
-            let why = "a label is at most 63 letters, digits, - _ and ., and begins and ends with a \
-                       letter or digit; an annotation takes any text";
+            let why = "a label value must be at most 63 letters, digits, '-', '_' or '.', and \
+                       start and end with a letter or digit; use an annotation for other text";
             faults.add(format!("spec.podTemplate.labels.{name}"), why);
         }
     }
     for (at, sidecar) in wish.sidecars.iter().enumerate() {
         let path = format!("spec.podTemplate.sidecars[{at}]");
         if sidecar.name == "node" {
-            faults.add(format!("{path}.name"), "is the node's own container; take another name");
+            faults.add(
+                format!("{path}.name"),
+                "is reserved for the node container; choose another name",
+            );
         }
         if let Some(name) = sidecar.env.keys().find(|name| !is_variable(name)) {
-            let why = "a variable's name has letters, digits, - _ and ., and begins with no digit";
+            let why = "a variable name must contain only letters, digits, '-', '_' or '.', and not \
+                 start with a digit";
             faults.add(format!("{path}.env.{name}"), why);
         }
         resources(&format!("{path}.resources"), &sidecar.resources, faults);
@@ -44,17 +48,20 @@ pub(super) fn check(wish: &PodTemplate, faults: &mut Faults) {
 fn what_is_wrong_with(name: &str) -> Option<&'static str> {
     // What the operator and Kubernetes select by stays theirs.
     if name.starts_with("holdfast.dev/") || name.starts_with("app.kubernetes.io/") {
-        return Some("belongs to the operator; take another name");
+        return Some("this prefix is reserved for the operator; choose another key");
     }
     if RIGHTS.iter().any(|prefix| name.starts_with(prefix)) {
-        return Some("changes what the node may do, which is not for pods of this cluster");
+        return Some("is not allowed, because it changes the node's security profile");
     }
     let (prefix, word) = name.rsplit_once('/').unwrap_or(("example.org", name));
     let is_domain = prefix.len() <= 253
         && prefix.split('.').all(|part| is_word(part) && !part.contains(['_', '.']))
         && !prefix.contains(|c: char| c.is_ascii_uppercase());
     let is_fine = is_domain && is_word(word);
-    (!is_fine).then_some("is no name for it: at most 63 letters, digits, - _ and ., such as team")
+    (!is_fine).then_some(
+        "is not a valid key: use an optional DNS prefix and at most 63 letters, digits, '-', '_' \
+         or '.'",
+    )
 }
 
 fn is_word(text: &str) -> bool {

@@ -44,7 +44,7 @@ pub(super) fn max_memory(
         }
     };
     if limit.is_none() {
-        faults.add(path, format!("{text:?} needs spec.resources.limits.memory"));
+        faults.add(path, format!("{text:?} requires spec.resources.limits.memory"));
     }
     limit.map(|limit| percent_of(limit, percent))
 }
@@ -58,7 +58,7 @@ pub(super) fn check_memory_limit(
     let Some(text) = limits.get("memory") else { return };
     if quantity::bytes(text).is_some_and(|bytes| (1..MEMORY_BYTES_MIN).contains(&bytes)) {
         let message = format!(
-            "Kubernetes reads {text:?} as less than 1Mi (m is a thousandth there); write a \
+            "Kubernetes reads {text:?} as less than 1Mi (the suffix m means thousandths); use a \
              quantity such as 512Mi"
         );
         faults.add(format!("{path}.limits.memory"), message);

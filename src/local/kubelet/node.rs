@@ -37,7 +37,7 @@ fn register(api: &Api) -> Result<(), Failure> {
         "addresses": [{"type": "InternalIP", "address": "127.0.0.1"},
             {"type": "Hostname", "address": NODE}],
         "conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady",
-            "message": "the embedded kubelet runs"}],
+            "message": "the embedded kubelet is running"}],
         "nodeInfo": {"kubeletVersion": concat!("holdfast-local-", env!("CARGO_PKG_VERSION")),
             "operatingSystem": "linux"}}});
     api.write(|store, now| {

@@ -57,7 +57,11 @@ pub(super) async fn run_pod(kubelet: Arc<Kubelet>, pod: Arc<Value>) -> String {
     worker.run().await;
     let folder = render::pod_folder(&worker.kubelet.settings, &worker.pod);
     if let Err(e) = fs::remove_dir_all(&folder) {
-        tracing::debug!(folder = %folder.display(), error = %e, "A pod's folder stays.");
+        tracing::debug!(
+            folder = %folder.display(),
+            error = %e,
+            "Failed to remove a pod's directory."
+        );
     }
     uid
 }
@@ -119,7 +123,7 @@ impl PodWorker {
 
     fn prepare(&self) -> Result<(Value, Command), render::Obstacle> {
         let [container] = items(&self.pod, &["spec", "containers"]) else {
-            let text = "the embedded kubelet runs pods of exactly one container".to_owned();
+            let text = "the embedded kubelet supports only pods with one container".to_owned();
             return Err(("CreateContainerConfigError", text));
         };
         let settings = &self.kubelet.settings;
@@ -353,7 +357,7 @@ impl PodWorker {
             .api
             .write(|store, now| store.delete(&target, &options, &Context::new(now, KUBELET)));
         if let Err(e) = gone {
-            tracing::debug!(pod = object::name(&pod), error = %e, "A pod was gone already.");
+            tracing::debug!(pod = object::name(&pod), error = %e, "A pod was already deleted.");
         }
     }
 }

@@ -58,8 +58,8 @@ pub(super) fn command(
     let image = text(container, &["image"]);
     if !is_node_image(image) {
         let text = format!(
-            "the embedded kubelet has no images; it runs the node itself for */holdfast/node and \
-             */holdfast-node, and {image:?} is neither"
+            "the embedded kubelet cannot run image {image:?}; it supports only */holdfast/node \
+             and */holdfast-node"
         );
         return Err(("ErrImagePull", text));
     }
@@ -97,9 +97,7 @@ fn mounts(
         let volume = items(pod, &["spec", "volumes"])
             .iter()
             .find(|volume| text(volume, &["name"]) == name)
-            .ok_or_else(|| {
-                ("CreateContainerConfigError", format!("there is no volume {name:?}"))
-            })?;
+            .ok_or_else(|| ("CreateContainerConfigError", format!("volume {name:?} not found")))?;
         let path = text(mount, &["mountPath"]).trim_end_matches('/').to_owned();
         mounts.push((path, volume_folder(store, settings, pod, volume)?));
     }

@@ -30,7 +30,7 @@ impl Bundle {
     /// The error says what is wrong and how to fix it.
     pub(super) fn read(data: &BTreeMap<String, ByteString>) -> Result<Self, String> {
         let entry = |key: &str| {
-            let missing = || format!("it has no {key}; it needs tls.crt, tls.key and ca.crt");
+            let missing = || format!("{key} is missing; tls.crt, tls.key and ca.crt are required");
             data.get(key).map(|value| value.0.as_slice()).ok_or_else(missing)
         };
         let within = |key: &'static str| move |defect: Defect| format!("{key}: {defect}");
@@ -73,7 +73,7 @@ pub(super) fn judge(
     let name = tls.secret(&key.name);
     let unusable = |why: &str| CertificateFact::Unusable { why: format!("Secret {name}: {why}") };
     let bundle = match secret {
-        None => return CertificateFact::Unusable { why: format!("there is no Secret {name}") },
+        None => return CertificateFact::Unusable { why: format!("Secret {name} does not exist") },
         Some(Err(why)) => return unusable(why),
         Some(Ok(bundle)) => bundle,
     };

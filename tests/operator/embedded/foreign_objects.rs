@@ -89,8 +89,12 @@ async fn what_another_application_or_cluster_has_made_is_named_and_left_alone() 
     wish(api, "a-nodes", small.clone());
     let taken = ["Service shop:", "ConfigMap shop-config:", "Secret shop-internal:"];
     until_blocked_by(api, "shop", &taken).await;
-    until_blocked_by(api, "a-nodes", &["Service a-nodes: it exists and belongs to RedisCluster a"])
-        .await;
+    until_blocked_by(
+        api,
+        "a-nodes",
+        &["Service a-nodes: already exists and belongs to RedisCluster a"],
+    )
+    .await;
     assert_eq!(api.read(|store| store.all(&TypeId::new("apps", "statefulsets")).count()), 1);
     delete(api, &Target::new(&clusters(), "default", "a-nodes"));
     assert_unchanged_from(0);

@@ -9,8 +9,8 @@ Holdfast has two command-line programs: the [kubectl plugin](#kubectl-holdfast) 
 [operator](#holdfast). kubectl finds the plugin when `kubectl-holdfast` is on your `PATH`.
 
 The plugin uses your kubeconfig and your permissions. Commands that change a cluster edit the
-RedisCluster, usually by setting an [annotation](crd.md#annotations), and the operator does the work.
-Interrupting the plugin does not cancel the operation.";
+RedisCluster, usually by setting an [annotation](crd.md#annotations), and the operator does the
+work. Interrupting the plugin does not cancel the operation.";
 
 /// A name or flag, and its description.
 type Entry = [String; 2];

@@ -18,8 +18,8 @@ spec:
 ```
 
 `kubectl explain rediscluster.spec` shows the same descriptions as this page, and `crds/samples` has
-more examples. `kubectl scale` changes `spec.shards`. In the descriptions, `<name>` is the name of the
-RedisCluster.
+more examples. `kubectl scale` changes `spec.shards`. In the descriptions, `<name>` is the name of
+the RedisCluster.
 
 Contents: [spec](#spec), [validation rules](#validation-rules), [annotations](#annotations),
 [status](#status).";

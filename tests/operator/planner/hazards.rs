@@ -299,7 +299,7 @@ fn an_update_stops_before_it_promotes_a_replica_that_would_evict_and_every_remed
             steps.iter().any(|step| matches!(step, Step::Failover { .. }))
         };
         assert!(!(0..40).any(|_| switches(&mut cluster)));
-        cluster.assert("Ready", "False Blocked: cache: the update is paused, since cache-0-1");
+        cluster.assert("Ready", "False Blocked: cache: the update is paused, because cache-0-1");
         let World { spec, annotations, .. } = &mut cluster.world;
         match remedy {
             "revert" => spec["image"]["tag"] = json!("1"),

@@ -132,7 +132,7 @@ fn an_update_does_not_fail_over_the_source_of_an_open_slot_while_its_repair_is_b
     (0..150).for_each(|_| _ = pass(&mut world));
     assert_eq!(world.nodes[&source].primary, None);
     let plan = say(&plan_of(&mut world));
-    assert!(plan.contains("cache-2-0 hands over when its open slots are repaired"), "{plan}");
+    assert!(plan.contains("cache-2-0 will switch over when its open slots are repaired"), "{plan}");
     world.move_error = "";
     assert_repaired(world, "the repair succeeds at last");
 }

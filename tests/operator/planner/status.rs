@@ -88,7 +88,7 @@ fn events_tell_of_a_new_primary_and_name_nodes_by_their_pods() {
     let notes: Vec<String> = events.into_iter().map(|event| event.note).collect();
     assert_eq!(
         notes,
-        ["ordered cache-0-1 to take over from cache-0-0", "cache-0-1 leads shard 0 now"]
+        ["promoting cache-0-1 to replace cache-0-0", "cache-0-1 is now the primary of shard 0"]
     );
 }
 

@@ -83,7 +83,7 @@ fn what_no_node_or_client_can_use_always_counts() {
         (secret(|p| p.not_after = date_time_ymd(2020, 1, 1)), "expired"),
         (secret(|p| p.not_before = date_time_ymd(3000, 1, 1)), "not valid before"),
         (with_foreign("tls.key"), "tls.key: the private key does not match"),
-        (replaced("ca.crt", None), "it has no ca.crt"),
+        (replaced("ca.crt", None), "ca.crt is missing"),
         (replaced("ca.crt", Some("")), "ca.crt: the CA file cannot be parsed"),
         (replaced("tls.crt", Some("x")), "tls.crt: the certificate cannot be parsed"),
     ] {
