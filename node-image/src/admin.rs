@@ -25,7 +25,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use self::health::Verdict;
 use crate::config::Name;
 use crate::messages::shared::Shared;
-use crate::server::accept::listen_at;
+use crate::net::listen::listen_at;
 
 pub use self::health::Health;
 pub use self::metrics::render as metrics_text;

@@ -1,8 +1,10 @@
 //! Building blocks that depend on nothing else in this crate.
 
-pub(crate) mod allocator;
+pub(crate) mod buffer_budget;
+pub mod client_id;
 pub mod clock;
 pub mod durable;
 pub mod effect_log;
+pub mod latency_event;
 pub(crate) mod reply_text;
 pub mod stats;

@@ -12,15 +12,27 @@ pub(crate) mod root {
     pub use crate::engine::clients::{
         blocked, memory as client_memory, monitor, output, pause, pubsub, tracking, watch,
     };
-    pub use crate::engine::dispatch::{backpressure as waiting, keys, write_lease as leave};
+    pub use crate::engine::dispatch::{backpressure as waiting, keys};
     pub use crate::engine::keyspace::{defrag, eviction, memory, notify};
     pub use crate::engine::scripting::functions;
-    pub use crate::engine::stats::{command_log, command_stats as observed, latency, slot_stats};
-    pub use crate::engine::{
-        acl, clients, core, dispatch as execute, migration, oom_score, shutdown,
-    };
+    pub use crate::engine::stats::{command_log, command_stats as observed, slot_stats};
+    pub use crate::engine::{clients, core, oom_score, shutdown};
     pub use crate::messages::shared;
     pub use crate::net::{resolver, transport};
+    pub mod acl {
+        pub use crate::config::secrets::{hash, hex};
+        pub use crate::engine::acl::*;
+        pub mod commands {
+            pub use crate::compat::wrappers::{find, of_category};
+            pub use crate::engine::acl::commands::*;
+        }
+        pub mod mounted {
+            pub use crate::compat::wrappers::start;
+            pub use crate::config::secrets::peer_password;
+            pub use crate::engine::acl::mounted::*;
+            pub use crate::messages::mounted::{FileChange as Change, FileReport};
+        }
+    }
     pub mod aof {
         pub use crate::disk::{aof_files as set, batch_writer as scribe, load};
         pub use crate::engine::persistence::data_marker as mark;
@@ -29,6 +41,8 @@ pub(crate) mod root {
     pub mod bus {
         pub use crate::cluster_bus::*;
         pub use crate::engine::cluster::on_message;
+        pub use crate::messages::bus::{Asker, FromBus, ToBus};
+        pub use crate::messages::shared::bus_view::BusView;
     }
     pub mod control {
         pub use crate::cluster_bus::control::request as order;
@@ -36,7 +50,37 @@ pub(crate) mod root {
     pub mod event_loop {
         pub use crate::engine::clients::listeners::listen_anew;
         pub use crate::engine::clients::unix_socket::{UnixSocket, listen_unix, serve_unix};
+        pub use crate::net::listen::{
+            ListenError, listen, listen_at, listen_external, listen_secured,
+        };
+        pub use crate::net::tokens::{MAILBOX, REPLICATION_TOKENS};
         pub use crate::server::*;
+    }
+    pub mod execute {
+        pub use crate::engine::dispatch::*;
+        pub mod from_script {
+            pub use crate::compat::wrappers::named;
+            pub use crate::engine::dispatch::from_script::*;
+        }
+    }
+    pub mod latency {
+        pub use crate::base::latency_event::Event;
+        pub use crate::engine::stats::latency::*;
+        pub mod events {
+            pub use crate::base::latency_event::Event;
+            pub use crate::engine::stats::latency::events::*;
+        }
+    }
+    pub mod leave {
+        pub use crate::engine::dispatch::write_lease::*;
+        pub use crate::messages::shared::lease::WriteLease as Leave;
+    }
+    pub mod migration {
+        pub use crate::engine::migration::*;
+        pub use crate::messages::migration::{
+            IdleConnection as Kept, KeyRequest as KeyOrder, MigrationCommand as Order,
+        };
+        pub use crate::net::restore::PackedKey as Packed;
     }
     pub mod replication {
         pub use crate::engine::replication::*;
@@ -48,6 +92,7 @@ pub(crate) mod root {
         pub use crate::lua::{registration, runtime as engine, shebang};
     }
     pub mod tls {
+        pub use crate::cli::start::certificates::start;
         pub use crate::engine::acl::certificate as user;
         pub use crate::net::tls::*;
     }
@@ -63,13 +108,124 @@ pub(crate) mod commands {
     pub use crate::messages::cluster_reply;
 }
 
+pub(crate) mod commands_client {
+    pub use crate::engine::clients::description::described;
+}
+
+pub(crate) mod commands_table {
+    pub use crate::engine::dispatch::command_table::{
+        find_subcommand, full_name, unknown_subcommand,
+    };
+}
+
+pub(crate) mod commands_transaction {
+    pub use crate::engine::clients::watch::{discard, unwatch};
+}
+
+pub(crate) mod config_file {
+    pub use crate::compat::wrappers::from_args;
+}
+
 pub(crate) mod disk {
     pub use crate::base::durable;
     pub use crate::disk::{nodes_conf as keeper, snapshot_format as form};
+    pub use crate::engine::persistence::disk_events::on_message;
     pub use crate::engine::persistence::snapshot;
+    pub use crate::messages::disk::FromDisk;
+}
+
+pub(crate) mod disk_encoder {
+    pub use crate::messages::disk::SnapshotEntry as Entry;
+}
+
+pub(crate) mod disk_log_reader {
+    pub use crate::messages::disk::LogChunk as Piece;
 }
 
 pub(crate) mod messages {
-    pub use crate::cluster_bus::{FromBus, ToBus};
-    pub use crate::disk::{FromDisk, ToDisk};
+    pub use crate::disk::ToDisk;
+    pub use crate::messages::bus::{FromBus, ToBus};
+    pub use crate::messages::disk::FromDisk;
+}
+
+/// Functions of 0.1.0 that found the command table themselves. Their successors take it
+/// as an argument.
+mod wrappers {
+    use std::sync::Arc;
+
+    use crate::commands::{Command, table};
+    use crate::config::{Config, file};
+    use crate::engine::acl::commands::full_name;
+    use crate::engine::acl::mounted;
+    use crate::messages::shared::Shared;
+    use crate::messages::{Outbox, ToCore};
+
+    pub fn find(name: &str) -> Option<&'static Command> {
+        table::get().find_full_name(name)
+    }
+
+    pub fn named(args: &[&[u8]]) -> Option<&'static Command> {
+        table::get().find_request(args)
+    }
+
+    pub fn of_category(category: &str) -> Vec<String> {
+        table::get().in_category(category).map(full_name).collect()
+    }
+
+    pub fn from_args(args: &[String]) -> Result<Config, file::ConfigError> {
+        crate::cli::read_config(args)
+    }
+
+    pub fn start(
+        shared: &Arc<Shared>,
+        to_core: Outbox<ToCore>,
+        args: Vec<String>,
+    ) -> std::io::Result<()> {
+        mounted::watch(shared, to_core, args, table::get())
+    }
+}
+
+/// The same for methods. Unit tests are built without them, so this crate cannot call them.
+#[cfg(not(test))]
+mod methods {
+    use crate::commands::table;
+    use crate::config::renamed::Renamed;
+    use crate::engine::acl::commands::CommandSet;
+    use crate::engine::acl::{RuleError, Selector, User};
+    use crate::engine::core::{Core, Parts};
+
+    #[doc(hidden)]
+    impl Core {
+        pub fn new(parts: Parts) -> Self {
+            Core::with_commands(parts, table::get())
+        }
+    }
+
+    #[doc(hidden)]
+    impl Renamed {
+        pub fn add(&mut self, words: &[&str]) -> Result<(), String> {
+            self.rename(words, &|name| table::get().for_rename(name))
+        }
+    }
+
+    #[doc(hidden)]
+    impl User {
+        pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
+            self.apply_rule(table::get(), rule, all_channels)
+        }
+    }
+
+    #[doc(hidden)]
+    impl Selector {
+        pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+            self.apply_rule(table::get(), rule)
+        }
+    }
+
+    #[doc(hidden)]
+    impl CommandSet {
+        pub fn apply(&mut self, allow: bool, what: &str) -> Result<(), RuleError> {
+            self.apply_rule(table::get(), allow, what)
+        }
+    }
 }

@@ -5,12 +5,14 @@
 //! sees the newest through [`crate::messages::shared::Shared`]. Not known here: what a directive
 //! brings about, except for secrets, which are read from the files that the directives name.
 
+pub(crate) mod allocator;
 pub(crate) mod cpu_affinity;
 pub mod file;
 pub mod kinds;
 pub mod logging;
 pub mod open_files;
 pub mod renamed;
+pub(crate) mod secrets;
 pub mod table;
 
 use std::path::PathBuf;

@@ -10,6 +10,7 @@ pub mod keyspace;
 pub mod migration;
 pub mod oom_score;
 pub mod persistence;
+pub mod reconfigure;
 pub mod replication;
 pub mod scripting;
 pub mod shutdown;

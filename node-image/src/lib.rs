@@ -35,8 +35,8 @@ pub mod messages;
 pub mod net;
 pub mod server;
 
-pub use base::allocator::Allocator;
 pub use cli::start::main_with_args;
+pub use config::allocator::Allocator;
 
 #[doc(hidden)]
 pub use crate::compat::root::*;

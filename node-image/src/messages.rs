@@ -5,9 +5,13 @@
 //! lives with the thread ([`crate::cluster_bus`], [`crate::disk`]), the envelopes are here. Not
 //! known here: what the messages bring about.
 
+pub mod bus;
 pub mod cluster_reply;
-pub(crate) mod flow_control;
+pub mod disk;
+pub mod migration;
+pub mod mounted;
 pub(crate) mod pubsub;
+pub mod reply;
 pub mod shared;
 
 use std::sync::Arc;
@@ -15,8 +19,7 @@ use std::sync::mpsc;
 
 use holdfast_wire::resp::ReplyBuf;
 
-use crate::commands::{AnswerToken, CommandError};
-use crate::engine::acl::mounted;
+use reply::{AnswerToken, CommandError};
 
 #[doc(hidden)]
 pub use crate::compat::messages::*;
@@ -27,9 +30,9 @@ pub type WriteReply = Box<dyn FnOnce(&mut ReplyBuf) + Send>;
 /// What the core is told.
 pub enum ToCore {
     /// From the bus thread; goes to [`crate::engine::cluster::on_message`].
-    Bus(crate::cluster_bus::FromBus),
-    /// From the disk thread; goes to [`crate::disk::on_message`].
-    Disk(crate::disk::FromDisk),
+    Bus(bus::FromBus),
+    /// From the disk thread; goes to [`crate::engine::persistence::disk_events::on_message`].
+    Disk(disk::FromDisk),
     /// The reply to a request whose handler ended with `Outcome::Promised`.
     Answer {
         /// Which reply.
@@ -38,7 +41,7 @@ pub enum ToCore {
         reply: Result<WriteReply, CommandError>,
     },
     /// A mounted file has changed; goes to [`crate::engine::acl::mounted::on_change`].
-    Mounted(mounted::Change),
+    Mounted(mounted::FileChange),
     /// SIGTERM or SIGINT; goes to [`crate::engine::shutdown::on_signal`].
     Signal {
         /// SIGINT.

@@ -17,34 +17,22 @@ mod cron;
 mod send_budget;
 pub(crate) mod socket;
 
-use std::ops::Range;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 
 use crate::base::clock::unix_ms;
-use crate::disk;
 use crate::engine::acl::mounted;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
-use crate::engine::persistence::{self, snapshot};
+use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{cluster, migration, replication, shutdown};
 use crate::messages::ToCore;
-
-pub use accept::{ListenError, listen, listen_at, listen_external, listen_secured};
-
-/// Token of the mailbox's waker.
-pub const MAILBOX: Token = Token(0);
-/// Tokens of listeners.
-pub(crate) const LISTENERS: Range<usize> = 1..0x100;
-/// Tokens that [`crate::engine::replication`] may use; their events go to `replication::on_ready`.
-pub const REPLICATION_TOKENS: Range<usize> = 0x100..0x200;
-/// The first client's token.
-const CLIENT_TOKENS: usize = 0x1000;
+use crate::net::tokens::{CLIENT_TOKENS, LISTENERS, REPLICATION_TOKENS};
 
 /// Bytes that one read asks for.
 const READ_BYTES: usize = 64 * 1024;
@@ -115,6 +103,7 @@ impl EventLoop {
 
     /// One turn. Waits for events at most as long as nothing is due, and at most `wait_ms`.
     pub fn turn(&mut self, core: &mut Core, wait_ms: Option<u64>) {
+        core.serve_while_busy = busy_script::serve_others;
         let wait = self.may_wait(core, wait_ms);
         if let Err(error) = self.poll.poll(&mut self.events, Some(wait))
             && error.kind() != std::io::ErrorKind::Interrupted
@@ -170,7 +159,7 @@ impl EventLoop {
         while let Ok(message) = self.mailbox.try_recv() {
             match message {
                 ToCore::Bus(message) => cluster::on_message(core, message),
-                ToCore::Disk(message) => disk::on_message(core, message),
+                ToCore::Disk(message) => disk_events::on_message(core, message),
                 ToCore::Answer { token, reply } => core.answer(token, |out| match reply {
                     Ok(write) => write(out),
                     Err(error) => out.error(error.as_str()),

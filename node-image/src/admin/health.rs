@@ -7,7 +7,7 @@
 
 use holdfast_wire::state::{BootState, NodeRole};
 
-use crate::disk::status::DiskFault;
+use crate::base::stats::disk_status::DiskFault;
 
 /// A bus thread that has not turned for this long is stuck.
 const BUS_STUCK_MS: u64 = 20_000;

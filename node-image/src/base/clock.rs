@@ -1,6 +1,6 @@
 //! The time of day, read in one place.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -41,4 +41,10 @@ impl SteadyClock {
     pub fn now_ms(&self) -> u64 {
         self.wall_ms + up_ms().saturating_sub(self.since_ms)
     }
+}
+
+/// The processor time of this thread so far.
+pub(crate) fn thread_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

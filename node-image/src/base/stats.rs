@@ -4,6 +4,8 @@
 //! not be of the same moment. Counters have the core's thread as their only writer, so that adding
 //! to one needs no locked instruction. Not known here: how they are shown.
 
+pub(crate) mod disk_status;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
@@ -124,7 +126,7 @@ pub struct Stats {
     /// Bytes on their way into the append-only file; the disk thread counts them down.
     pub aof_waiting_bytes: Arc<Gauge>,
     /// Free space and disk faults.
-    pub disk: Arc<crate::disk::status::DiskStatus>,
+    pub disk: Arc<disk_status::DiskStatus>,
     /// Connected clients.
     pub clients: Gauge,
     /// Clients that wait in a blocking command.

@@ -94,7 +94,7 @@ fn talk(args: &[String]) -> Result<bool, CliError> {
     if !Path::new(path).exists() {
         return Err(CliError::NoConfig(path.to_owned()));
     }
-    let config = file::from_args(&[path.to_owned()])?;
+    let config = super::read_config(&[path.to_owned()])?;
     let mut nodes = Nodes::new(config)?;
     if words.is_empty() {
         return prompt(&mut nodes, as_json);

@@ -4,6 +4,8 @@
 //! written), data directory, disk thread, bus thread (so that a node that loads for minutes is not
 //! a dead node), data, clients. Not known here: what the parts do.
 
+pub(crate) mod certificates;
+
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::Path;
@@ -20,10 +22,9 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::{check, client};
-use crate::base::allocator;
 use crate::base::clock::unix_ms;
-use crate::config::{Config, Name, cpu_affinity, file, logging, open_files};
-use crate::disk;
+use crate::commands::table;
+use crate::config::{Config, Name, allocator, cpu_affinity, logging, open_files};
 use crate::disk::load::LoadError;
 use crate::engine::acl::{self, mounted};
 use crate::engine::clients::unix_socket::{listen_unix, serve_unix};
@@ -32,9 +33,11 @@ use crate::engine::persistence::boot::BootError;
 use crate::engine::{oom_score, persistence, time_budget};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox};
+use crate::net::listen::{listen, listen_external, listen_secured};
 use crate::net::tls;
-use crate::server::{EventLoop, MAILBOX, listen, listen_external, listen_secured};
-use crate::{REDIS_VERSION, VERSION, admin, cluster_bus};
+use crate::net::tokens::MAILBOX;
+use crate::server::EventLoop;
+use crate::{REDIS_VERSION, VERSION, admin, cluster_bus, disk};
 
 /// A node that cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +47,7 @@ enum StartError {
     #[error("Can't chdir to '{0}': it is not a directory")]
     NoDirectory(String),
     #[error("{0}")]
-    Listen(#[from] crate::server::ListenError),
+    Listen(#[from] crate::net::listen::ListenError),
     #[error("{0}")]
     Bus(#[from] cluster_bus::StartError),
     #[error("{0}")]
@@ -82,7 +85,7 @@ pub fn main_with_args(args: Vec<String>) -> ExitCode {
     if let Some(code) = check::run(&args).or_else(|| client::run(&args)) {
         return code;
     }
-    let config = match file::from_args(&args) {
+    let config = match super::read_config(&args) {
         Ok(config) => config,
         Err(error) => {
             // Nothing can be done when standard error is closed, either.
@@ -158,7 +161,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let (boot_id, run_id) = (BootId(random::<16>()?), hex(&random::<20>()?));
     let shared = Arc::new(Shared::new(Arc::clone(&config), boot_id, run_id, unix_ms(), log));
     let (to_disk, disk_mailbox) = mailbox(None);
-    tls::start(&shared).inspect_err(|_| {
+    certificates::start(&shared).inspect_err(|_| {
         tracing::warn!("Failed to configure TLS. Check logs for more info.");
     })?;
     let bus_parts = cluster_bus::open(&config)?;
@@ -166,7 +169,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let to_keeper = disk::start_all(&shared, (to_disk.clone(), disk_mailbox), &to_core, &to_bus)
         .map_err(system("start the disk threads"))?;
     watch_signals(to_core.clone(), Arc::clone(&shared))?;
-    let mut core = Core::new(Parts {
+    let parts = Parts {
         shared: Arc::clone(&shared),
         store,
         to_bus,
@@ -174,9 +177,10 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
         to_core: to_core.clone(),
         registry,
         now_ms: unix_ms() as i64,
-    });
+    };
+    let mut core = Core::with_commands(parts, table::get());
     acl::load_at_start(&mut core)?;
-    mounted::start(&shared, to_core.clone(), args).map_err(system("watch files"))?;
+    mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;
     let mut event_loop = EventLoop::new(poll, core_mailbox);

@@ -4,10 +4,10 @@
 
 use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Ready, RoleChange};
 
-use super::FromBus;
 use super::event_loop::Bus;
 use crate::disk::nodes_conf::ToKeeper;
 use crate::messages::ToCore;
+use crate::messages::bus::FromBus;
 
 impl Bus {
     pub(super) fn carry(&mut self, mut ready: Ready) {

@@ -8,8 +8,8 @@ use mio::Token;
 
 use super::control::request::Order;
 use super::event_loop::Bus;
-use super::{Asker, FromBus};
 use crate::disk::ToDisk;
+use crate::messages::bus::{Asker, FromBus};
 
 impl Bus {
     pub(super) fn on_control(&mut self, token: Token, readable: bool, writable: bool) {

@@ -8,10 +8,10 @@ use holdfast_cluster::{Answer, CommandFacts, Event, Ticket, Token};
 use holdfast_wire::slot::SlotSet;
 
 use super::event_loop::Bus;
-use super::{Asker, FromBus};
-use crate::commands::CommandError;
-use crate::engine::migration;
-use crate::messages::{ToCore, WriteReply, cluster_reply};
+use crate::messages::bus::{Asker, FromBus};
+use crate::messages::reply::CommandError;
+use crate::messages::shared::resharding;
+use crate::messages::{ToCore, WriteReply, cluster_reply, migration};
 
 /// A command of the control port that waits until the core has counted keys.
 pub(super) struct Question {
@@ -41,7 +41,7 @@ impl Bus {
             (&asker, &command),
             (Asker::Client(_), SetSlots { .. } | AddSlots(_) | DelSlots(_))
         ) {
-            migration::open_slots::note_manual_command(&self.shared);
+            resharding::note_manual_command(&self.shared);
         }
         let token = self.note(asker);
         self.events.push_back(Event::Command { token, command, facts });
@@ -119,12 +119,12 @@ impl Bus {
             }
             Asker::Import(client) => {
                 let result = reply.map(drop);
-                self.tell_core(FromBus::Keys(migration::KeyOrder::Claimed { client, result }));
+                self.tell_core(FromBus::Keys(migration::KeyRequest::Claimed { client, result }));
             }
         }
     }
 
-    pub(super) fn order_migration(&mut self, asker: Asker, order: migration::Order) {
+    pub(super) fn order_migration(&mut self, asker: Asker, order: migration::MigrationCommand) {
         let reply = self.jobs.take_order(order, self.node.routing(), self.now_ms);
         self.view_is_old = true;
         self.reply(asker, reply);

@@ -13,7 +13,6 @@ use holdfast_cluster::{Config as ClusterConfig, EndpointType, Millis, Node, Port
 use mio::net::TcpListener;
 use mio::{Interest, Poll, Token};
 
-use super::ToBus;
 use super::control::Controls;
 use super::event_loop::{Bus, LISTENERS, WAKE};
 use super::links::Links;
@@ -22,10 +21,11 @@ use super::persist::Record;
 use crate::config::{Config, Name};
 use crate::disk::nodes_conf::ToKeeper;
 use crate::disk::{ToDisk, fence_path};
+use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox, pubsub};
+use crate::net::listen::{ListenError, listen_at};
 use crate::net::resolver::{Answer, Resolver};
-use crate::server::accept::{ListenError, listen_at};
 
 /// A bus thread that cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -268,7 +268,7 @@ mod tests {
     use holdfast_wire::id::BootId;
 
     use super::*;
-    use crate::cluster_bus::Asker;
+    use crate::messages::bus::Asker;
 
     /// A bus thread that has not begun to turn, for the node of this directory.
     fn bus(dir: &Path) -> (Bus, Outbox<ToBus>) {

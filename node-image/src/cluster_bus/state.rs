@@ -1,103 +1,19 @@
 //! What a node tells about itself: `HOLDFAST STATE`, /metrics, the probes.
 //!
 //! The bus thread makes a [`NodeState`] from the cluster value and from the counters that the core
-//! publishes; others read the newest one through [`BusView`] without a lock. Not known here: how
-//! it is shown.
+//! publishes; others read the newest one through [`crate::messages::shared::bus_view::BusView`]
+//! without a lock. Not known here: how it is shown.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
-use arc_swap::ArcSwap;
-use holdfast_cluster::{PacketCounters, SlotMap};
-use holdfast_wire::id::NodeId;
+use holdfast_cluster::PacketCounters;
 use holdfast_wire::state::{BootState, NodeState};
 
 use super::event_loop::{self, Bus};
-use crate::base::clock::unix_ms;
 use crate::base::stats::Gauge;
-use crate::config::Name;
-use crate::engine::acl::user;
-use crate::engine::migration::open_slots;
-use crate::messages::pubsub::Way;
-
-/// What the bus thread last showed.
-pub struct BusView {
-    state: ArcSwap<NodeState>,
-    routing: ArcSwap<SlotMap>,
-    tick_ms: AtomicU64,
-    links: AtomicU64,
-    link_bytes: AtomicU64,
-    packets_sent: AtomicU64,
-    packets_received: AtomicU64,
-    packets_refused: AtomicU64,
-    /// Published messages on their way from the core to other nodes.
-    pub(crate) outgoing: Way,
-    /// Published messages on their way from other nodes to the core.
-    pub(crate) incoming: Way,
-}
-
-impl Default for BusView {
-    fn default() -> Self {
-        Self {
-            state: ArcSwap::default(),
-            routing: ArcSwap::from_pointee(SlotMap::empty(NodeId::default())),
-            tick_ms: AtomicU64::new(0),
-            links: AtomicU64::new(0),
-            link_bytes: AtomicU64::new(0),
-            packets_sent: AtomicU64::new(0),
-            packets_received: AtomicU64::new(0),
-            packets_refused: AtomicU64::new(0),
-            outgoing: Way::default(),
-            incoming: Way::default(),
-        }
-    }
-}
-
-impl BusView {
-    /// The newest state; empty before the bus thread runs.
-    pub fn state(&self) -> Arc<NodeState> {
-        self.state.load_full()
-    }
-
-    /// The newest routing.
-    pub fn routing(&self) -> Arc<SlotMap> {
-        self.routing.load_full()
-    }
-
-    /// Unix time in milliseconds of the bus thread's last turn; 0 before the first.
-    pub fn tick_ms(&self) -> u64 {
-        self.tick_ms.load(Relaxed)
-    }
-
-    /// Connections of the bus, in both directions.
-    pub fn links(&self) -> u64 {
-        self.links.load(Relaxed)
-    }
-
-    /// What they take of the memory, as of the last change of the state.
-    pub fn link_bytes(&self) -> u64 {
-        self.link_bytes.load(Relaxed)
-    }
-
-    /// Packets sent, received, and refused.
-    pub fn packets(&self) -> (u64, u64, u64) {
-        let read = |counter: &AtomicU64| counter.load(Relaxed);
-        (read(&self.packets_sent), read(&self.packets_received), read(&self.packets_refused))
-    }
-
-    /// Published messages that were lost since there was no room for them, here or on a link.
-    pub fn messages_lost(&self) -> u64 {
-        self.outgoing.lost() + self.incoming.lost()
-    }
-
-    pub(super) fn store_routing(&self, map: Arc<SlotMap>) {
-        self.routing.store(map);
-    }
-
-    pub(super) fn tick(&self) {
-        self.tick_ms.store(unix_ms(), Relaxed);
-    }
-}
+use crate::config::{Name, secrets};
+use crate::messages::shared::resharding;
 
 impl Bus {
     /// Makes the view anew when it is old, but not more often than its readers can use.
@@ -148,13 +64,13 @@ impl Bus {
         state.config_revision.clone_from(&config_file.revision);
         state.config_fault.clone_from(&config_file.fault);
         if !config.text(Name::RequirepassFile).is_empty() {
-            state.password_digest = user::hash(config.text(Name::Requirepass).as_bytes());
+            state.password_digest = secrets::hash(config.text(Name::Requirepass).as_bytes());
         }
         state.certificate = shared.tls.contexts().and_then(|contexts| contexts.shown.clone());
         state.trust = shared.tls.contexts().and_then(|contexts| contexts.trust.clone());
         state.certificate_fault = shared.tls.fault();
         state.migrations = self.jobs.states();
-        state.open_slots = open_slots::state(shared);
+        state.open_slots = resharding::state(shared);
         state
     }
 }

@@ -9,7 +9,9 @@ use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
 use super::{CommandError, Ctx, Outcome};
+use crate::config::secrets;
 use crate::engine::acl::{self, Denied, User};
+use crate::engine::dispatch::command_table;
 
 pub use table::COMMANDS;
 
@@ -32,7 +34,7 @@ fn setuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         ))
     })?;
     for rule in rules {
-        user.apply(&rule, all_channels).map_err(|error| {
+        user.apply_rule(ctx.core.commands, &rule, all_channels).map_err(|error| {
             let rule = String::from_utf8_lossy(&rule);
             CommandError::text(format!("ERR Error in ACL SETUSER modifier '{rule}': {error}"))
         })?;
@@ -80,7 +82,7 @@ fn genpass(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let mut bytes = vec![0; digits.div_ceil(2)];
     getrandom::fill(&mut bytes)
         .map_err(|error| CommandError::text(format!("ERR no random bytes: {error}")))?;
-    let text = acl::hex(&bytes);
+    let text = secrets::hex(&bytes);
     ctx.reply.bulk_str(text.get(..digits).unwrap_or(&text));
     Ok(Outcome::Done)
 }
@@ -106,7 +108,7 @@ fn dryrun(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let request = args.get(3..).unwrap_or_default();
     let first = request.first().copied().unwrap_or_default();
     let found = super::table::find(first);
-    let sub = |container| super::table::find_subcommand(container, request.get(1)?);
+    let sub = |container| command_table::find_subcommand(container, request.get(1)?);
     let Some(command) = found.map(|command| sub(command).unwrap_or(command)) else {
         return Err(CommandError::text(format!("ERR Command '{}' not found", lossy(first))));
     };

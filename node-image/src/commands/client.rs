@@ -4,7 +4,7 @@
 
 mod filter;
 pub(crate) mod listing;
-mod tracking;
+pub(crate) mod tracking;
 
 use holdfast_store::number::parse_i64;
 
@@ -14,7 +14,8 @@ use crate::engine::clients::{Client, ReplyMode};
 use crate::engine::dispatch;
 use crate::engine::replication::wait;
 
-pub use listing::described;
+#[doc(hidden)]
+pub use crate::compat::commands_client::*;
 
 const COMMON: Flags = Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE);
 const ADMIN: Flags = COMMON.and(Flags::ADMIN);

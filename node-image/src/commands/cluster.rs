@@ -16,11 +16,11 @@ use holdfast_wire::slot::{Slot, key_slot};
 use super::{
     Categories, Command, CommandError, Ctx, Execute, Flags, Group, KeySpec, Origin, Outcome,
 };
-use crate::cluster_bus::{Asker, ToBus};
 use crate::engine::cluster::facts;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::notify::EventClass;
-use crate::engine::migration;
+use crate::messages::bus::{Asker, ToBus};
+use crate::messages::migration;
 
 const READ: Flags = Flags::STALE;
 const COUNT: Flags = Flags::STALE.and(Flags::ADMIN);
@@ -271,7 +271,7 @@ fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS.
 fn migrate_slots(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     must_be_cluster(ctx)?;
-    let order = migration::Order::parse(args.get(1..).unwrap_or_default());
+    let order = migration::MigrationCommand::parse(args.get(1..).unwrap_or_default());
     let order = order.ok_or(CommandError::SYNTAX)?.map_err(CommandError::text)?;
     let token = ctx.promise();
     ctx.core.to_bus.send(ToBus::Migration(Asker::Client(token), order));

@@ -13,8 +13,8 @@ use super::client::write_help;
 use super::{
     Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, Outcome, manual, table,
 };
-use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
+use crate::engine::dispatch::{command_table, keys};
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE);
 
@@ -120,7 +120,7 @@ fn find(name: &[u8]) -> Option<&'static Command> {
     let command = table::find(parts.next()?)?;
     match parts.next() {
         None => Some(command),
-        Some(sub) => table::find_subcommand(command, sub),
+        Some(sub) => command_table::find_subcommand(command, sub),
     }
 }
 
@@ -140,7 +140,7 @@ fn info(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn full_name(command: &Command) -> String {
-    match table::full_name(command) {
+    match command_table::full_name(command) {
         ("", name) => name.to_owned(),
         (container, name) => format!("{container}|{name}"),
     }
@@ -282,7 +282,7 @@ fn asked<'a, 'b>(args: &'a [&'b [u8]]) -> Result<(&'static Command, &'a [&'b [u8
     let invalid = CommandError::new("ERR Invalid command specified");
     let name = request.first().ok_or(invalid.clone())?;
     let mut command = table::find(name).ok_or(invalid)?;
-    if let Some(sub) = request.get(1).and_then(|sub| table::find_subcommand(command, sub)) {
+    if let Some(sub) = request.get(1).and_then(|sub| command_table::find_subcommand(command, sub)) {
         command = sub;
     }
     if command.keys.iter().all(|spec| spec.usage == KeyUse::NotKey) {

@@ -7,11 +7,10 @@ use holdfast_store::glob;
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::config::table::{self, TABLE};
-use crate::config::{Config, Directive, Name, When, as_text, file, open_files};
-use crate::engine::clients::{self, listeners};
+use crate::config::{Config, Directive, Name, When, as_text, file};
 use crate::engine::core::Core;
-use crate::engine::{acl, oom_score};
-use crate::net::tls;
+use crate::engine::reconfigure::{failed, put_in_force, set_one};
+use crate::engine::{acl, clients};
 
 const ADMIN: Flags = Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::LOADING).and(Flags::STALE);
 
@@ -102,12 +101,6 @@ fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// The answer to what cannot be done while data is being read.
 const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 
-fn failed(name: &str, why: &str) -> CommandError {
-    CommandError::text(format!(
-        "ERR CONFIG SET failed (possibly related to argument '{name}') - {why}"
-    ))
-}
-
 fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let pairs = args.get(2..).unwrap_or_default();
     if !pairs.len().is_multiple_of(2) {
@@ -142,92 +135,6 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     Ok(Outcome::Done)
 }
 
-/// Sets directives together, or none of them: why not.
-pub(crate) fn set_as_one(core: &mut Core, directives: &[(Name, String)]) -> Result<(), String> {
-    let mut config = Config::clone(&core.config);
-    for (name, value) in directives {
-        let Some(directive) = TABLE.get(*name as usize) else { continue };
-        set_one(&mut config, directive, value)?;
-    }
-    let seen: Vec<Name> = directives.iter().map(|(name, _)| *name).collect();
-    put_in_force(core, config, &seen).map_err(|error| error.0.into_owned())?;
-    let names: Vec<&str> =
-        seen.iter().filter_map(|name| Some(TABLE.get(*name as usize)?.name)).collect();
-    tracing::info!("Taken over while in use: {}.", names.join(", "));
-    Ok(())
-}
-
-/// Makes a configuration, in which `seen` were set, that of the node; or changes nothing and says
-/// why.
-fn put_in_force(core: &mut Core, mut config: Config, seen: &[Name]) -> Result<(), CommandError> {
-    apply_outside(core, &mut config, seen)?;
-    if seen.contains(&Name::Requirepass) {
-        core.acl.forget_requirepass();
-    }
-    core.set_config(config);
-    if seen.contains(&Name::Loglevel) {
-        core.shared.log.set_level(core.config.text(Name::Loglevel));
-    }
-    Ok(())
-}
-
-/// What of a new configuration reaches beyond the process: sockets, files of keys, the kernel.
-/// When one of them fails, those before it are put back.
-fn apply_outside(core: &mut Core, config: &mut Config, seen: &[Name]) -> Result<(), CommandError> {
-    let old = std::sync::Arc::clone(&core.config);
-    let ports =
-        [(Name::Port, "port"), (Name::TlsPort, "tls-port"), (Name::ExternalPort, "external-port")];
-    let moved = ports.into_iter().find(|(id, _)| config.differs(&old, *id));
-    if core.is_cluster() && config.bus_port() != old.bus_port() {
-        // Peers know the bus where it is.
-        let bus_port = old.bus_port().to_string();
-        if let Some(directive) = table::find("cluster-port") {
-            config.set(directive, &[&bus_port]).map_err(|why| failed("port", &why))?;
-        }
-    }
-    let relistens = moved.is_some() || config.differs(&old, Name::Bind);
-    if relistens {
-        let (name, why) = match moved {
-            Some((_, name)) => (name, "Unable to listen on this port. Check server logs."),
-            None => ("bind", "Failed to bind to specified addresses."),
-        };
-        listeners::listen_anew(core, config).map_err(|error| {
-            tracing::warn!("{error}");
-            failed(name, why)
-        })?;
-    }
-    let applied = apply_rest(core, config, seen);
-    if applied.is_err() {
-        if relistens && let Err(error) = listeners::listen_anew(core, &old) {
-            tracing::warn!("failed to listen as before: {error}");
-        }
-        if let Err(error) = oom_score::apply(core, &old) {
-            tracing::warn!("failed to put the process' score back: {error}");
-        }
-    }
-    applied
-}
-
-fn apply_rest(core: &mut Core, config: &Config, seen: &[Name]) -> Result<(), CommandError> {
-    let scores =
-        [(Name::OomScoreAdj, "oom-score-adj"), (Name::OomScoreAdjValues, "oom-score-adj-values")];
-    if let Some((_, name)) = scores.into_iter().find(|(id, _)| seen.contains(id)) {
-        let why = "Failed to apply new oom_score_adj configuration, check server logs.";
-        oom_score::apply(core, config).map_err(|error| {
-            tracing::warn!("failed to set the process' score: {error}");
-            failed(name, why)
-        })?;
-    }
-    let secured = TABLE.iter().find(|row| seen.contains(&row.id) && tls::concerns(row));
-    if let Some(row) = secured {
-        // All files of one CONFIG SET are read together, and none is used when they do not fit.
-        core.shared.tls.apply(config).map_err(|why| {
-            failed(row.name, &format!("Unable to update TLS configuration. {why}"))
-        })?;
-    }
-    Ok(())
-}
-
 /// Directives that name paths let whoever may set them write files elsewhere.
 fn check_when(
     core: &Core,
@@ -259,31 +166,6 @@ pub(super) fn is_loopback(client: &clients::Client) -> bool {
     }
     let address: Option<std::net::SocketAddr> = client.address.parse().ok();
     address.is_some_and(|address| address.ip().is_loopback())
-}
-
-fn set_one(config: &mut Config, directive: &Directive, value: &str) -> Result<(), String> {
-    match directive.id {
-        Name::Maxclients => {
-            config.set(directive, &[value])?;
-            let wanted = config.size(Name::Maxclients) as u64;
-            let fitting = open_files::make_room_for(wanted);
-            if fitting < wanted {
-                return Err(format!(
-                    "The operating system is not able to handle the specified number of clients, \
-                     try with {fitting}"
-                ));
-            }
-            Ok(())
-        }
-        Name::Dir => {
-            let path = std::path::absolute(value).map_err(|error| error.to_string())?;
-            if !path.is_dir() {
-                return Err("No such file or directory".to_owned());
-            }
-            config.set(directive, &[&path.to_string_lossy()])
-        }
-        _ => config.replace(directive, value),
-    }
 }
 
 fn rewrite(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {

@@ -7,10 +7,10 @@ use holdfast_wire::resp::Protocol;
 use holdfast_wire::state::NodeRole;
 
 use super::parse::integer_32;
-use super::{Command, CommandError, Ctx, Flags, Group, Outcome, transaction};
+use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::REDIS_VERSION;
 use crate::engine::acl::{self, mounted};
-use crate::engine::clients::{ClientKind, ReplyMode};
+use crate::engine::clients::{ClientKind, ReplyMode, watch};
 use crate::engine::core::Core;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
@@ -304,7 +304,7 @@ fn quit(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn reset(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     let id = ctx.client;
-    transaction::discard(ctx.core, id);
+    watch::discard(ctx.core, id);
     ctx.core.unsubscribe_all(id);
     ctx.core.stop_tracking(id);
     ctx.core.stop_monitoring(id);

@@ -17,10 +17,10 @@ use holdfast_store::value::Value;
 use super::client::write_help;
 use super::digest::Digest;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::cluster_bus::ToBus;
 use crate::config::Name;
 use crate::engine::acl;
 use crate::engine::clients::memory;
+use crate::messages::bus::ToBus;
 
 const SUB: Command = Command {
     container: "debug",

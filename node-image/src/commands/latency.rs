@@ -6,9 +6,10 @@ use std::fmt::Write as _;
 
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome, table};
+use crate::base::latency_event::Event;
 use crate::config::Name;
+use crate::engine::dispatch::command_table;
 use crate::engine::stats::command_stats::full_name;
-use crate::engine::stats::latency::Event;
 use crate::engine::stats::latency::events::{self, Series};
 use crate::engine::stats::latency::histogram::Histogram;
 
@@ -173,7 +174,7 @@ fn commands_of(name: &[u8]) -> Vec<&'static Command> {
     let mut words = name.splitn(2, |byte| *byte == b'|');
     let Some(command) = words.next().and_then(table::find) else { return Vec::new() };
     match words.next() {
-        Some(sub) => table::find_subcommand(command, sub).into_iter().collect(),
+        Some(sub) => command_table::find_subcommand(command, sub).into_iter().collect(),
         None if command.subcommands.is_empty() => vec![command],
         None => command.subcommands.iter().collect(),
     }

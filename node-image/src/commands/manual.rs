@@ -18,7 +18,8 @@ pub mod syntax;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::{Command, table};
+use super::Command;
+use crate::engine::dispatch::command_table;
 use syntax::Argument;
 
 /// What the manual says about one command.
@@ -58,7 +59,7 @@ static PAGES: LazyLock<Pages> = LazyLock::new(|| read(TEXT, |_| ()));
 
 /// The page of a command; an empty one where there is none.
 pub fn page(command: &Command) -> &'static Page {
-    let (container, name) = table::full_name(command);
+    let (container, name) = command_table::full_name(command);
     let full = if container.is_empty() { name.to_owned() } else { format!("{container}|{name}") };
     PAGES.get(full.as_str()).unwrap_or(&NO_PAGE)
 }

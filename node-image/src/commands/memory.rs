@@ -9,7 +9,7 @@ use holdfast_store::number::parse_i64;
 
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::base::allocator;
+use crate::config::allocator;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::{Usage, kernel_bytes};
 

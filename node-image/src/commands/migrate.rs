@@ -10,7 +10,8 @@ use holdfast_wire::slot::key_slot;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
 use crate::engine::dispatch::spec::{Begin, Find};
-use crate::engine::migration::{self, Freight, open_slots, take_named};
+use crate::engine::migration::{Freight, take_named};
+use crate::messages::shared::{self, resharding};
 use crate::net::peer::Credentials;
 
 /// The commands of this file. With KEYS the third argument is an empty word and no key, which the
@@ -77,7 +78,7 @@ fn migrate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         return Ok(Outcome::Done);
     };
     if keys.first().is_some_and(|key| ctx.core.routing.in_motion(key_slot(key))) {
-        open_slots::note_manual_command(&ctx.core.shared);
+        resharding::note_manual_command(&ctx.core.shared);
     }
     let token = ctx.promise();
     let freight = Freight {
@@ -87,7 +88,7 @@ fn migrate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         db,
         replace: options.replace,
         copy: options.copy,
-        contexts: migration::contexts(&ctx.core.shared),
+        contexts: shared::cluster_tls(&ctx.core.shared),
         timeout: Duration::from_millis(timeout_ms),
         token,
     };

@@ -1,12 +1,12 @@
-//! The one table of commands.
-//!
-//! The slices of the files beside this one, joined and sorted by name once. Not known here: what
-//! any of them does.
+//! The table of all commands: the `COMMANDS` slices of the files in this folder, joined.
 
 use std::sync::LazyLock;
 
-use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
-use crate::engine::dispatch::spec::{Begin, Find};
+use super::Command;
+use crate::engine::dispatch::command_table::CommandTable;
+
+#[doc(hidden)]
+pub use crate::compat::commands_table::*;
 
 const FAMILIES: &[&[Command]] = &[
     super::acl::COMMANDS,
@@ -43,128 +43,21 @@ const FAMILIES: &[&[Command]] = &[
     super::wait::COMMANDS,
 ];
 
-/// Built once and kept for the life of the process, which is why leaking it is right: everybody
-/// may hold a command for ever.
-static SORTED: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
-    let mut all: Vec<Command> = FAMILIES.iter().flat_map(|family| family.iter().copied()).collect();
-    all.sort_by_key(|command| command.name);
-    let mut next = 0;
-    let mut number = |command: Command| {
-        let place = next;
-        next += 1;
-        let (is_plain, counts_lookups) = (would_be_plain(&command), would_count(&command));
-        Command { is_plain, counts_lookups, place, ..command }
-    };
-    let numbered: Vec<Command> = all
-        .into_iter()
-        .map(|command| {
-            let subcommands: Vec<Command> =
-                command.subcommands.iter().map(|sub| number(*sub)).collect();
-            number(Command { subcommands: subcommands.leak(), ..command })
-        })
-        .collect();
-    numbered.leak().iter().collect()
-});
+static TABLE: LazyLock<CommandTable> = LazyLock::new(|| CommandTable::new(FAMILIES));
 
-/// Whether it is plain: see [`Command::is_plain`]. What may wait, tells replicas more than a
-/// change of its keys, or concerns the connection or the node, is not.
-fn would_be_plain(command: &Command) -> bool {
-    const NOT_PLAIN: Flags = Flags(
-        Flags::ADMIN.0
-            | Flags::PUBSUB.0
-            | Flags::NOSCRIPT.0
-            | Flags::BLOCKING.0
-            | Flags::MOVABLEKEYS.0
-            | Flags::NO_MULTI.0
-            | Flags::ASKING.0
-            | Flags::MAY_REPLICATE.0,
-    );
-    // Its words only tell what is done with the one key.
-    let says_how = |command: &Command| {
-        command.has_one_key() && command.keys.iter().all(|spec| spec.usage == KeyUse::AsAsked)
-    };
-    let named = |spec: &KeySpec| {
-        matches!((spec.begin, spec.find), (Begin::Index(_), Find::Range { .. }))
-            && spec.usage != KeyUse::NotKey
-    };
-    command.flags.0 & (Flags::READONLY.0 | Flags::WRITE.0) != 0
-        && command.flags.0 & NOT_PLAIN.0 == 0
-        && command.group != Group::Scripting
-        && command.container.is_empty()
-        && command.subcommands.is_empty()
-        && (command.find_keys.is_none() || says_how(command))
-        && !command.keys.is_empty()
-        && command.keys.iter().all(named)
-}
-
-/// See [`Command::counts_lookups`].
-fn would_count(command: &Command) -> bool {
-    const READ_FIRST: [&str; 4] = ["getdel", "getex", "getset", "set"];
-    !command.is_write()
-        || READ_FIRST.contains(&command.name)
-        || command.keys.iter().any(|spec| spec.usage == KeyUse::Read)
+/// The table, built on first use.
+pub fn get() -> &'static CommandTable {
+    &TABLE
 }
 
 /// Every command, sorted by name.
 pub fn all() -> &'static [&'static Command] {
-    &SORTED
-}
-
-/// Places of [`BY_NAME`]: a power of two, several times as many as there are commands.
-const NAME_PLACES: usize = 2048;
-
-/// Every command at the place that its name comes to, or at the next free one.
-static BY_NAME: LazyLock<Box<[Option<&'static Command>; NAME_PLACES]>> = LazyLock::new(|| {
-    let mut places = Box::new([None; NAME_PLACES]);
-    for command in SORTED.iter().copied() {
-        let (before, behind) = places.split_at_mut(place_of(command.name.as_bytes()));
-        let mut free = behind.iter_mut().chain(before).filter(|place| place.is_none());
-        if let Some(free) = free.next() {
-            *free = Some(command);
-        }
-    }
-    places
-});
-
-/// Where a name is looked for first, in any case.
-fn place_of(name: &[u8]) -> usize {
-    const LOWER: u8 = 0x20;
-    let start = name.len() as u32;
-    let all = name
-        .iter()
-        .fold(start, |sum, byte| sum.wrapping_mul(0x9E37_79B1) ^ u32::from(byte | LOWER));
-    (all.wrapping_mul(0x9E37_79B1) >> 16) as usize % NAME_PLACES
+    TABLE.all()
 }
 
 /// The command of that name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static Command> {
-    const NAME_BYTES_MAX: usize = 32;
-    if name.len() > NAME_BYTES_MAX {
-        return None;
-    }
-    let (before, behind) = BY_NAME.split_at_checked(place_of(name))?;
-    let held = behind.iter().chain(before).map_while(|place| *place);
-    held.into_iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
-}
-
-/// The container's name (empty for a command that is no subcommand) and the command's own.
-pub fn full_name(command: &Command) -> (&'static str, &'static str) {
-    (command.container, command.name)
-}
-
-/// The subcommand of that name, in any case.
-pub fn find_subcommand(container: &'static Command, name: &[u8]) -> Option<&'static Command> {
-    container.subcommands.iter().find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name))
-}
-
-/// The handler of a container whose subcommand is not known.
-pub fn unknown_subcommand(_: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let name = |at: usize| String::from_utf8_lossy(args.get(at).unwrap_or(&&b""[..]));
-    Err(CommandError::text(format!(
-        "ERR unknown subcommand '{:.128}'. Try {} HELP.",
-        name(1),
-        name(0).to_uppercase()
-    )))
+    TABLE.find(name)
 }
 
 #[cfg(test)]
@@ -204,6 +97,7 @@ mod tests {
         let mut places: Vec<usize> =
             all().iter().flat_map(with_subs).map(|command| command.place).collect();
         places.sort_unstable();
+        assert!(places.len() <= crate::engine::dispatch::command_table::COMMANDS_MAX);
         assert_eq!(places, (0..places.len()).collect::<Vec<_>>());
     }
 

@@ -8,9 +8,13 @@ use holdfast_wire::slot::key_slot;
 
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, Outcome};
 use crate::engine::acl;
+use crate::engine::clients::watch;
 use crate::engine::clients::{ClientId, Multi};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, Call, keys};
+
+#[doc(hidden)]
+pub use crate::compat::commands_transaction::*;
 
 const COMMON: Flags =
     Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE).and(Flags::FAST).and(Flags::ALLOW_BUSY);
@@ -94,7 +98,7 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     };
     let expired = watched_key_expired(ctx.core, id, ctx.now_ms);
     let failed = ctx.core.clients.get(id).is_some_and(|c| c.watch_failed) || expired;
-    unwatch(ctx.core, id);
+    watch::unwatch(ctx.core, id);
     if multi.aborted {
         return Err(CommandError::new(
             "EXECABORT Transaction discarded because of previous errors.",
@@ -159,17 +163,9 @@ fn discard_command(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandErr
     if !open {
         return Err(CommandError::new("ERR DISCARD without MULTI"));
     }
-    discard(ctx.core, ctx.client);
+    watch::discard(ctx.core, ctx.client);
     ctx.reply.ok();
     Ok(Outcome::Done)
-}
-
-/// Forgets the transaction and what it watches.
-pub fn discard(core: &mut Core, id: ClientId) {
-    if let Some(client) = core.clients.get_mut(id) {
-        client.multi = None;
-    }
-    unwatch(core, id);
 }
 
 fn watch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
@@ -193,15 +189,7 @@ fn watch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn unwatch_command(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    unwatch(ctx.core, ctx.client);
+    watch::unwatch(ctx.core, ctx.client);
     ctx.reply.ok();
     Ok(Outcome::Done)
-}
-
-/// Forgets what a client watches.
-pub fn unwatch(core: &mut Core, id: ClientId) {
-    let Some(client) = core.clients.get_mut(id) else { return };
-    client.watch_failed = false;
-    let watching = std::mem::take(&mut client.watching);
-    core.watched.remove(id, &watching);
 }

@@ -12,9 +12,13 @@ use std::path::{Path, PathBuf};
 
 use holdfast_wire::resp::request::{push_quoted, split_words};
 
+use super::renamed::Lookup;
 use super::table::{self, Name};
 use super::{Config, Directive, TABLE, as_text};
 use crate::base::durable;
+
+#[doc(hidden)]
+pub use crate::compat::config_file::*;
 
 /// Directives that Redis 7 has no longer and still takes, since many files have them.
 const BYGONE: [&str; 3] =
@@ -59,7 +63,8 @@ pub enum FileError {
     },
 }
 
-struct Reader {
+struct Reader<'a> {
+    commands: Lookup<'a>,
     config: Config,
     /// `save` lines of one file add up, but the first one replaces the default.
     save_seen: bool,
@@ -67,8 +72,8 @@ struct Reader {
 
 /// Reads the command line (without the program's name): an optional file, or `-` for standard
 /// input, then `--name value`.
-pub fn from_args(args: &[String]) -> Result<Config, ConfigError> {
-    let mut reader = Reader { config: Config::default(), save_seen: false };
+pub fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError> {
+    let mut reader = Reader { commands, config: Config::default(), save_seen: false };
     let mut rest = args;
     if let Some((first, others)) = args.split_first()
         && !first.starts_with("--")
@@ -131,7 +136,7 @@ fn lines_of(words: &[String]) -> Vec<String> {
     lines
 }
 
-impl Reader {
+impl Reader<'_> {
     fn file(&mut self, path: &Path, depth: usize) -> Result<(), ConfigError> {
         let place = format!("Reading the configuration file {}", path.display());
         match std::fs::read(path) {
@@ -188,7 +193,7 @@ impl Reader {
             return self.include(path, depth + 1);
         }
         if name.eq_ignore_ascii_case("rename-command") {
-            return self.config.renamed.add(values);
+            return self.config.renamed.rename(values, self.commands);
         }
         if BYGONE.iter().any(|bygone| name.eq_ignore_ascii_case(bygone)) && values.len() == 1 {
             return Ok(());

@@ -5,7 +5,9 @@
 //! missed by a rule nor unknown to a file or a replica without the same renames.
 //! Not known here: when a request is translated.
 
-use crate::commands::table;
+/// Finds a command by name, in any case. Returns its own name, and whether it is a plain command,
+/// which can take the fast path.
+pub type Lookup<'a> = &'a dyn Fn(&[u8]) -> Option<(&'static str, bool)>;
 
 /// What the first word of a request means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,24 +30,24 @@ pub struct Renamed {
 
 impl Renamed {
     /// Reads the words of a line of the configuration file.
-    pub fn add(&mut self, words: &[&str]) -> Result<(), String> {
+    pub fn rename(&mut self, words: &[&str], find: Lookup<'_>) -> Result<(), String> {
         let [old, new] = words else { return Err("wrong number of arguments".into()) };
         let name = match self.meaning(old.as_bytes()) {
-            Meaning::Itself => table::find(old.as_bytes()).map(|command| command.name),
+            Meaning::Itself => find(old.as_bytes()).map(|(name, _)| name),
             Meaning::Of(name) => Some(name),
             Meaning::Nothing => None,
         };
         let name = name.ok_or_else(|| "No such command in rename-command".to_owned())?;
         self.pairs.retain(|(known, _)| *known != name);
         let is_taken = match self.meaning(new.as_bytes()) {
-            Meaning::Itself => *new != name && table::find(new.as_bytes()).is_some(),
+            Meaning::Itself => *new != name && find(new.as_bytes()).is_some(),
             Meaning::Of(_) => true,
             Meaning::Nothing => false,
         };
         if is_taken {
             return Err("Target command name already exists".into());
         }
-        self.concerns_plain |= table::find(name.as_bytes()).is_some_and(|found| found.is_plain);
+        self.concerns_plain |= find(name.as_bytes()).is_some_and(|(_, is_plain)| is_plain);
         self.pairs.push((name, (*new).to_owned()));
         Ok(())
     }
@@ -88,9 +90,11 @@ pub struct NoMeaning;
 mod tests {
     use super::*;
 
+    const FIND: Lookup<'static> = &|name| crate::commands::table::get().for_rename(name);
+
     fn renamed(lines: &[[&str; 2]]) -> Renamed {
         let mut renamed = Renamed::default();
-        lines.iter().for_each(|line| renamed.add(line).unwrap());
+        lines.iter().for_each(|line| renamed.rename(line, FIND).unwrap());
         renamed
     }
 
@@ -118,9 +122,9 @@ mod tests {
     #[test]
     fn no_rename_hides_another_command() {
         let mut renamed = renamed(&[["flushall", "badger"]]);
-        assert!(renamed.add(&["get", "set"]).unwrap_err().contains("already exists"));
-        assert!(renamed.add(&["get", "badger"]).unwrap_err().contains("already exists"));
-        assert!(renamed.add(&["flushall", "x"]).unwrap_err().contains("No such command"));
-        assert!(renamed.add(&["nothing", "x"]).unwrap_err().contains("No such command"));
+        assert!(renamed.rename(&["get", "set"], FIND).unwrap_err().contains("already exists"));
+        assert!(renamed.rename(&["get", "badger"], FIND).unwrap_err().contains("already exists"));
+        assert!(renamed.rename(&["flushall", "x"], FIND).unwrap_err().contains("No such command"));
+        assert!(renamed.rename(&["nothing", "x"], FIND).unwrap_err().contains("No such command"));
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 fn config(args: &[&str]) -> Result<Config, file::ConfigError> {
-    file::from_args(&args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<_>>())
+    crate::cli::read_config(&args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<_>>())
 }
 
 #[test]

@@ -14,14 +14,16 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
 use holdfast_store::rdb::{Writer, WriterOptions};
-use holdfast_store::{Usage, Value};
 
-use super::FromDisk;
 use super::snapshot_format::{Output, Plain};
+use crate::base::clock::thread_time;
 use crate::config::{Name, cpu_affinity};
-use crate::engine::stats::latency::thread_time;
+use crate::messages::disk::{FromDisk, SnapshotEntry};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
+
+#[doc(hidden)]
+pub use crate::compat::disk_encoder::*;
 
 /// A file is synced each time it has grown by this much, so that the last sync is short.
 const SYNC_EVERY_BYTES: usize = 8 << 20;
@@ -30,21 +32,6 @@ const SYNC_EVERY_BYTES: usize = 8 << 20;
 /// worked.
 const REST_TIMES: u32 = 3;
 const REST_MAX: Duration = Duration::from_millis(5);
-
-/// An entry on its way.
-#[derive(Debug)]
-pub struct Entry {
-    /// Number of its database.
-    pub db: u32,
-    /// Its name.
-    pub key: Vec<u8>,
-    /// Its value.
-    pub value: Value,
-    /// When it expires, in Unix milliseconds.
-    pub expires_at_ms: Option<u64>,
-    /// How it was used, where the policy of eviction asks for it.
-    pub usage: Option<Usage>,
-}
 
 /// What a snapshot begins with.
 #[derive(Debug)]
@@ -107,7 +94,7 @@ pub enum Target {
 }
 
 enum Order {
-    Batch { entries: Vec<Entry>, rests: bool },
+    Batch { entries: Vec<SnapshotEntry>, rests: bool },
     Finish,
 }
 
@@ -143,7 +130,7 @@ impl Encoder {
 
     /// Hands over entries; answered by [`FromDisk::SnapshotPiece`]. `rests`: the thread leaves
     /// the processor to others for a while behind them.
-    pub fn batch(&self, entries: Vec<Entry>, rests: bool) {
+    pub fn batch(&self, entries: Vec<SnapshotEntry>, rests: bool) {
         // An encoder that has ended has sent its error.
         let _ = self.orders.send(Order::Batch { entries, rests });
     }

@@ -14,8 +14,11 @@ use std::time::Duration;
 
 use super::aof_files::{self, AofNames};
 use super::load::batches::{Found, decode, find};
-use crate::disk::FromDisk;
+use crate::messages::disk::{FromDisk, LogChunk};
 use crate::messages::{Outbox, ToCore};
+
+#[doc(hidden)]
+pub use crate::compat::disk_log_reader::*;
 
 const PIECE_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 256 << 10;
@@ -23,15 +26,6 @@ const READ_BYTES: usize = 256 << 10;
 const REST: Duration = Duration::from_millis(5);
 /// So often in a row. Then what is looked for is older than the file, which a rewrite has replaced.
 const RESTS_MAX: u32 = 200;
-
-/// A part of the log.
-#[derive(Debug)]
-pub struct Piece {
-    /// Its bytes; they follow those of the piece before.
-    pub bytes: Vec<u8>,
-    /// The file had no more when this was read.
-    pub is_end: bool,
-}
 
 /// The core's end of a reader. Dropping it ends the thread.
 #[derive(Debug)]
@@ -72,7 +66,7 @@ fn send(
 ) -> Result<(), String> {
     let mut rests = 0;
     loop {
-        let mut piece = Piece { bytes: Vec::new(), is_end: false };
+        let mut piece = LogChunk { bytes: Vec::new(), is_end: false };
         while piece.bytes.len() < PIECE_BYTES && !piece.is_end {
             piece.is_end = !tail.read_batch(&mut piece.bytes)?;
         }

@@ -22,10 +22,10 @@ use holdfast_cluster::nodes_conf::{self, Choice};
 use holdfast_cluster::{Persist, Ticket};
 
 use super::journal::{self, Journal};
-use super::status::DiskStatus;
 use crate::base::durable;
-use crate::cluster_bus::ToBus;
+use crate::base::stats::disk_status::DiskStatus;
 use crate::messages::Outbox;
+use crate::messages::bus::ToBus;
 
 /// How long nodes.conf may lie behind its journal, and how often it is replaced at most.
 const FOLLOWS_AFTER: Duration = Duration::from_secs(1);

@@ -10,7 +10,8 @@ use holdfast_store::aof::write_command;
 use holdfast_store::limits::Limits;
 use holdfast_store::rdb::{Rest, Writer, dump_payload};
 
-use super::encoder::{Entry, Head};
+use super::encoder::Head;
+use crate::messages::disk::SnapshotEntry;
 
 /// How commands are written.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +52,7 @@ impl Output {
     }
 
     /// A key; the rest of its value comes by [`Output::go_on`].
-    pub(super) fn begin_entry<'a>(&mut self, entry: &'a Entry) -> Rest<'a> {
+    pub(super) fn begin_entry<'a>(&mut self, entry: &'a SnapshotEntry) -> Rest<'a> {
         match self {
             Output::Snapshot(writer) => {
                 writer.used(entry.usage);

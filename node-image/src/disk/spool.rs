@@ -21,9 +21,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use rustix::fs::{Advice, fadvise};
 
-use super::FromDisk;
+use crate::base::buffer_budget;
 use crate::config::{Config, Name, cpu_affinity};
-use crate::engine::keyspace::memory;
+use crate::messages::disk::FromDisk;
 use crate::messages::{Outbox, ToCore};
 
 /// Bytes gather in pieces of about this size.
@@ -122,7 +122,8 @@ impl Spool {
             self.pieces.push_back(Arc::new(std::mem::replace(&mut self.last, next)));
         }
         self.hear();
-        let memory_bytes = memory::allowance(self.config.size(Name::Maxmemory), MEMORY_BYTES);
+        let memory_bytes =
+            buffer_budget::allowance(self.config.size(Name::Maxmemory), MEMORY_BYTES);
         while !self.is_full
             && self.bytes - self.leaving.1 > memory_bytes as u64
             && let Some(piece) = self.pieces.get(self.leaving.0).cloned()

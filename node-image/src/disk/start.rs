@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use super::nodes_conf::{self, ToKeeper};
-use super::status::{self, DiskStatus};
-use super::{ToDisk, fence_path, mark_path, path_in_dir, thread};
+use super::{ToDisk, fence_path, mark_path, path_in_dir, status, thread};
 use crate::base::stats::Gauge;
-use crate::cluster_bus::ToBus;
+use crate::base::stats::disk_status::DiskStatus;
 use crate::config::{Config, Name, cpu_affinity};
+use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox};
 

@@ -21,11 +21,12 @@ use holdfast_store::aof::batch::{BatchLine, StreamNames};
 use super::aof_files::{self, AofError, AofNames, AofSet};
 use super::batch_writer::Batch;
 use super::nodes_conf::ToKeeper;
-use super::{FromDisk, Fsync, ToDisk};
+use super::{Fsync, ToDisk};
 use crate::base::durable;
+use crate::base::latency_event::Event;
 use crate::base::stats::Gauge;
-use crate::cluster_bus::ToBus;
-use crate::engine::stats::latency::events::Event;
+use crate::messages::bus::ToBus;
+use crate::messages::disk::FromDisk;
 use crate::messages::{Outbox, ToCore};
 use sync::{Job, Syncing};
 

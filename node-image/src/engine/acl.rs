@@ -24,18 +24,18 @@ pub(crate) mod user;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use crate::commands::CommandError;
-use crate::commands::client::listing;
+use crate::config::secrets;
 use crate::config::{Config, Name};
-use crate::engine::clients::ClientId;
+use crate::engine::clients::{ClientId, description};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
+use crate::messages::reply::CommandError;
 
 pub use file::{FileError, load, load_at_start, save};
 pub use log::{AclLog, Entry};
 pub use rule::RuleError;
 pub use selector::{Denied, Selector};
-pub use user::{User, hash, hex};
+pub use user::User;
 
 /// The user of connections that have not said who they are.
 pub const DEFAULT: &[u8] = b"default";
@@ -97,7 +97,7 @@ impl Acl {
     /// The user that this password lets in. The password is hashed and compared in any case, so
     /// that the time does not tell which names exist.
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
-        let hash = user::hash(password);
+        let hash = secrets::hash(password);
         let found = self.users.get(name);
         let user = found.unwrap_or(&self.default);
         let aliased = self.mounted.aliased(name, &hash).unwrap_or(&hash);
@@ -186,8 +186,8 @@ pub fn follow_requirepass(core: &mut Core) {
     let mut user = User::clone(&core.acl.default);
     let rule = if password.is_empty() { "nopass".to_owned() } else { format!(">{password}") };
     // Both rules are known, so that there is nothing to report.
-    let _ = user.apply(b"resetpass", false);
-    let _ = user.apply(rule.as_bytes(), false);
+    let _ = user.apply_rule(core.commands, b"resetpass", false);
+    let _ = user.apply_rule(core.commands, rule.as_bytes(), false);
     core.acl.password = Some(password);
     put(core, user);
 }
@@ -228,7 +228,7 @@ pub fn log_refusal(
     username: Vec<u8>,
 ) {
     let at_ms = core.now_ms;
-    let client = listing::described(core, id);
+    let client = description::described(core, id);
     let entry = Entry { count: 1, reason, context, object, username, at_ms, client };
     core.acl.log.add(entry, core.config.size(Name::AcllogMaxLen));
 }
@@ -290,7 +290,7 @@ pub fn config_lines(core: &Core) -> Vec<Vec<u8>> {
         let mut user = User::default_user();
         let password = core.config.text(Name::Requirepass);
         if !password.is_empty() {
-            let _ = user.apply(format!(">{password}").as_bytes(), false);
+            let _ = user.apply_rule(core.commands, format!(">{password}").as_bytes(), false);
         }
         user
     };
@@ -300,9 +300,9 @@ pub fn config_lines(core: &Core) -> Vec<Vec<u8>> {
     let users = core
         .acl
         .users()
-        .filter(|user| core.acl.mounted.lasting(user) != as_configured)
+        .filter(|user| core.acl.mounted.lasting(core.commands, user) != as_configured)
         .filter(|user| !core.acl.mounted.has_made(&user.name));
-    users.map(|user| core.acl.mounted.lasting(user).line()).collect()
+    users.map(|user| core.acl.mounted.lasting(core.commands, user).line()).collect()
 }
 
 /// Joins the words of selectors that were split at spaces; the error is the word that opened one

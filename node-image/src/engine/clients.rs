@@ -5,10 +5,12 @@
 //! reading, writing, commands.
 
 pub mod blocked;
+pub(crate) mod description;
 pub(crate) mod listeners;
 pub mod memory;
 pub mod monitor;
 pub mod output;
+pub(crate) mod output_limit;
 pub mod pause;
 pub mod pubsub;
 pub mod tracking;
@@ -22,8 +24,8 @@ use holdfast_cluster::Door;
 use holdfast_wire::resp::Protocol;
 use holdfast_wire::resp::request::Parser;
 
-use crate::commands::Block;
 use crate::engine::acl::{self, User};
+use crate::engine::dispatch::context::Block;
 use crate::engine::dispatch::spec::{Command, Flags};
 use crate::net::transport::Socket;
 use memory::Watching;
@@ -31,14 +33,7 @@ use output::Output;
 use pubsub::Subscriptions;
 use tracking::Tracking;
 
-/// Names a client, also after it has gone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct ClientId {
-    /// Place in the slab.
-    pub place: usize,
-    /// The id that CLIENT ID tells; never used twice.
-    pub serial: u64,
-}
+pub use crate::base::client_id::ClientId;
 
 /// What a client is to the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -11,11 +11,11 @@ use holdfast_cluster::{CommandFacts, Millis, Pause, Published, RoleChange, SlotM
 use holdfast_wire::slot::Slot;
 use holdfast_wire::state::BootState;
 
-use crate::cluster_bus::{FromBus, ToBus};
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
-use crate::engine::{migration, persistence, replication, shutdown};
+use crate::engine::{migration, persistence, reconfigure, replication, shutdown};
+use crate::messages::bus::{FromBus, ToBus};
 
 /// Carries out what the bus thread wants of the core.
 pub fn on_message(core: &mut Core, message: FromBus) {
@@ -46,7 +46,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
         FromBus::External { address, port, connection } => {
             // Nobody hears of an address behind which nobody listens.
             let news = [(Name::ExternalPort, port.to_string()), (Name::ExternalAddress, address)];
-            let result = crate::commands::config::set_as_one(core, &news);
+            let result = reconfigure::set_as_one(core, &news);
             core.to_bus.send(ToBus::ExternalSet { connection, result });
         }
         FromBus::Keys(order) => migration::on_order(core, order),

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
-use crate::commands::config::set_as_one;
 use crate::config::{Config, Directive, Name, TABLE, When};
-use crate::engine::acl::mounted::FileReport;
 use crate::engine::core::Core;
+use crate::engine::reconfigure::set_as_one;
+use crate::messages::mounted::FileReport;
 
 /// What the file said last.
 #[derive(Debug)]
@@ -73,12 +73,12 @@ pub fn cron(core: &mut Core) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::config::set_as_one;
     use crate::engine::core::tests::core;
+    use crate::engine::reconfigure::set_as_one;
 
     fn file(lines: &[&str]) -> Box<Config> {
         let args: Vec<String> = lines.iter().map(|line| format!("--{line}")).collect();
-        Box::new(crate::config::file::from_args(&args).unwrap())
+        Box::new(crate::cli::read_config(&args).unwrap())
     }
 
     /// What the file had said before was thought to be what it says now and before together.

@@ -6,16 +6,6 @@
 //!   handler --effect--> unit --(unit ends)--> effect log --(turn ends)--> replicas, file, jobs
 //!           --touched-> WATCH, blocked clients
 //!           --reply---> output queue of the client, released with the log
-//!
-//! **Where others plug in**, so that this file need not be edited:
-//! - disk: `aof::Persistence` is the field `persistence`; `aof::{load, on_turn, cron,
-//!   refuse_write, append_info}` and `disk::{start, on_message}` are called with the core.
-//! - replication: field `replication`; `replication::{on_ready, on_turn, cron, on_role,
-//!   on_client_closed, append_info}`; the primary's stream enters by [`Core::apply_replicated`].
-//! - cluster: `bus::{start, on_message}`; field `migrations`; `migration::{must_wait, cron}`;
-//!   `shutdown::{on_signal, on_turn, on_command}` with the field `shutdown`.
-//!
-//! Not known here: sockets (but for registering interest), what commands do.
 
 mod replay;
 
@@ -30,14 +20,14 @@ use holdfast_wire::resp::{ReplyBuf, request};
 use holdfast_wire::slot::{Slot, key_slot};
 
 use crate::base::effect_log::{EffectLog, Unit};
-use crate::cluster_bus::ToBus;
-use crate::commands::{AnswerToken, Origin};
 use crate::config::{Config, Name};
 use crate::disk::ToDisk;
 use crate::engine::clients::blocked::BlockedClients;
 use crate::engine::clients::pause::Pauses;
 use crate::engine::clients::watch::Watched;
 use crate::engine::clients::{ClientId, ClientKind, Clients, pubsub, tracking, unix_socket};
+use crate::engine::dispatch::command_table::CommandTable;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::write_lease;
 use crate::engine::keyspace::{memory, notify};
 use crate::engine::persistence::{self, boot};
@@ -48,6 +38,8 @@ use crate::engine::stats::command_stats::Observed;
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
 use crate::engine::{acl, config_reload, migration, oom_score, shutdown};
+use crate::messages::bus::ToBus;
+use crate::messages::reply::AnswerToken;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
 use crate::net::resolver;
@@ -58,6 +50,8 @@ pub struct Core {
     pub shared: Arc<Shared>,
     /// The newest configuration, the same as in `shared`.
     pub config: Arc<Config>,
+    /// All commands.
+    pub commands: &'static CommandTable,
     /// The keyspace.
     pub store: Store,
     /// The effect log.
@@ -142,6 +136,8 @@ pub struct Core {
     pub skips_checksums: bool,
     /// CONFIG REWRITE writes defaults, too (DEBUG CONFIG-REWRITE-FORCE-ALL).
     pub rewrites_whole_config: bool,
+    /// Answers other clients while this one's script runs too long. The event loop sets it.
+    pub(crate) serve_while_busy: fn(&mut Core, ClientId),
     pub(crate) current_slot: Option<Slot>,
     pub(crate) effects_unread: bool,
     pub(crate) read_ahead: request::Ahead,
@@ -185,12 +181,13 @@ pub struct Parts {
 
 impl Core {
     /// A core with an empty store and no clients.
-    pub fn new(parts: Parts) -> Self {
+    pub fn with_commands(parts: Parts, commands: &'static CommandTable) -> Self {
         let config = parts.shared.config.load_full();
         let mut clients = Clients::default();
         let primary_client = clients.add(ClientKind::Primary, None, parts.now_ms);
         let loader_client = clients.add(ClientKind::Loader, None, parts.now_ms);
         let mut core = Core {
+            commands,
             store: parts.store,
             log: EffectLog::new(config.size(Name::ReplBacklogSize)),
             unit: Unit::default(),
@@ -224,13 +221,14 @@ impl Core {
             command_log: CommandLog::default(),
             slot_stats: SlotStats::default(),
             memory: memory::Memory::default(),
-            observed: Observed::default(),
+            observed: Observed::new(commands),
             oom_score: oom_score::OomScore::default(),
             exit_code: None,
             cron_paused: false,
             expires_by_itself: true,
             skips_checksums: false,
             rewrites_whole_config: false,
+            serve_while_busy: |_, _| {},
             current_slot: None,
             effects_unread: false,
             read_ahead: request::Ahead::default(),
@@ -306,7 +304,7 @@ impl Core {
 
     // ---- what commands change -------------------------------------------------------------
 
-    /// See [`crate::commands::Ctx::effect`].
+    /// See [`crate::engine::dispatch::context::Ctx::effect`].
     pub fn record_effect<A: AsRef<[u8]>>(&mut self, origin: Origin, db: usize, args: &[A]) {
         // What expired before this change must be gone on replicas before they run it.
         self.collect_expired();
@@ -349,14 +347,14 @@ impl Core {
         self.unit.push_loose(0, None, &["FLUSHALL"]);
     }
 
-    /// See [`crate::commands::Ctx::touched`].
+    /// See [`crate::engine::dispatch::context::Ctx::touched`].
     pub fn touched(&mut self, db: usize, key: &[u8]) {
         self.invalidate(key, self.executing);
         self.watched.touched(db, key, &mut self.clients);
         self.touched_inside(db, key);
     }
 
-    /// See [`crate::commands::Ctx::touched_inside`].
+    /// See [`crate::engine::dispatch::context::Ctx::touched_inside`].
     pub fn touched_inside(&mut self, db: usize, key: &[u8]) {
         self.blocked.touched(db, key);
         self.migrations.locks.touched(db, key);

@@ -9,6 +9,8 @@
 mod accounting;
 pub mod backpressure;
 mod checks;
+pub mod command_table;
+pub mod context;
 mod fast_path;
 pub mod from_script;
 mod input;
@@ -26,14 +28,15 @@ use holdfast_wire::resp::{Mark, ReplyBuf};
 use holdfast_wire::slot::{Slot, SlotSet};
 
 use crate::base::clock;
-use crate::commands::{AnswerToken, CommandError, Ctx, Origin, Outcome, TimeoutReply, table};
 use crate::config::Name;
 use crate::engine::clients::monitor::Source;
-use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking};
+use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking, watch};
 use crate::engine::core::Core;
 use crate::engine::replication::feed;
 use crate::engine::stats::latency;
 use crate::engine::{migration, shutdown};
+use crate::messages::reply::{AnswerToken, CommandError};
+use context::{Ctx, Origin, Outcome, TimeoutReply};
 use spec::{Command, Flags};
 
 pub(crate) use checks::is_admitted;
@@ -85,7 +88,7 @@ fn run_request(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut ReplyB
     let mut unsent = ReplyBuf::default();
     let ran = admit_and_run(core, id, args, &mut unsent);
     if !unsent.is_empty() {
-        let name = match checks::find(args).map(table::full_name) {
+        let name = match checks::find(core.commands, args).map(command_table::full_name) {
             Ok(("", name)) => name.to_owned(),
             Ok((container, name)) => format!("{container}|{name}"),
             Err(_) => "unknown".to_owned(),
@@ -178,7 +181,7 @@ fn is_answered(
     ran: Option<&'static Command>,
 ) -> bool {
     let Some(client) = core.clients.get(id) else { return true };
-    let is_client_reply = ran.is_some_and(|c| table::full_name(c) == ("client", "reply"));
+    let is_client_reply = ran.is_some_and(|c| command_table::full_name(c) == ("client", "reply"));
     // What changes a subscription answers by a message, and messages are always sent.
     let messages = |c: &Command| c.flags.has(Flags::PUBSUB) && c.name.ends_with("subscribe");
     if ran.is_some_and(messages) {
@@ -201,7 +204,7 @@ fn refuse(
     error: &CommandError,
     reply: &mut ReplyBuf,
 ) {
-    let is_exec = command.is_some_and(|command| table::full_name(command) == ("", "exec"));
+    let is_exec = command.is_some_and(|command| command_table::full_name(command) == ("", "exec"));
     // A redirection says where the whole transaction belongs; other refusals say that it is over.
     let redirects = ["MOVED ", "ASK ", "CLUSTERDOWN ", "TRYAGAIN ", "CROSSSLOT ", "REDIRECT "];
     let ends_here = is_exec && !redirects.iter().any(|word| error.as_str().starts_with(word));
@@ -219,7 +222,7 @@ fn refuse(
         core.observed.of(command).rejected += 1;
     }
     if is_exec {
-        crate::commands::transaction::discard(core, id);
+        watch::discard(core, id);
     } else if let Some(multi) = core.clients.get_mut(id).and_then(|c| c.multi.as_mut()) {
         multi.aborted = true;
     }
@@ -443,7 +446,7 @@ fn replay_with(
     // A primary of another kind sends what its clients said.
     let translated = core.config.renamed.translated(args).unwrap_or_default();
     let args = translated.as_deref().unwrap_or(args);
-    let command = checks::find(args)?;
+    let command = checks::find(core.commands, args)?;
     let slot = match command.first_key().and_then(|at| args.get(at)) {
         Some(key) if command.is_plain => core.store.attend(key),
         _ if core.is_cluster() => checks::first_slot(command, args),

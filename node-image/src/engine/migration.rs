@@ -43,6 +43,7 @@
 //! slot changes its owner.
 
 pub(crate) mod announcements;
+pub(crate) mod drain;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod key_mover;
@@ -51,207 +52,32 @@ pub(crate) mod lost_slots;
 pub(crate) mod open_slots;
 mod rate_limit;
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 
 use holdfast_cluster::{ClusterCommand, CommandFacts, TransitChange};
-use holdfast_store::rdb::dump_payload;
-use holdfast_store::{Limits, Value};
-use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet};
 
-use crate::cluster_bus::migration::drain;
-use crate::cluster_bus::{Asker, ToBus};
-use crate::commands::{AnswerToken, CommandError};
-use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
 use crate::engine::stats::latency::Stopwatch;
-use crate::messages::flow_control;
-use crate::messages::shared::Shared;
-use crate::net::peer;
-use crate::net::tls::Contexts;
+use crate::messages::bus::{Asker, ToBus};
+use crate::messages::migration::{KeyRequest, flow_control};
+use crate::messages::reply::CommandError;
+use crate::net::restore::PackedKey;
 
 pub(crate) use key_mover::{Freight, Movers};
 pub use keys::Locks;
 pub(crate) use keys::take_named;
 
-/// Certificates for talking to other nodes; none where nodes speak in the clear.
-pub(crate) fn contexts(shared: &Shared) -> Option<Arc<Contexts>> {
-    shared.config.load().yes(Name::TlsCluster).then(|| shared.tls.contexts()).flatten()
-}
-
-/// What somebody wants of the list of jobs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Order {
-    /// `CLUSTER MIGRATESLOTS`: one job for each pair.
-    Start(Vec<(SlotSet, NodeId)>),
-    /// `CLUSTER GETSLOTMIGRATIONS`.
-    List,
-    /// `CLUSTER CANCELSLOTMIGRATIONS`.
-    Cancel,
-}
-
-impl Order {
-    /// Reads what follows `CLUSTER`; none when it is about something else.
-    pub fn parse(words: &[&[u8]]) -> Option<Result<Self, String>> {
-        let (name, rest) = words.split_first()?;
-        let alone = |order: Self, name: &str| match rest {
-            [] => Ok(order),
-            _ => Err(format!("ERR wrong number of arguments for 'cluster|{name}' command")),
-        };
-        match name.to_ascii_lowercase().as_slice() {
-            b"migrateslots" => Some(parse_start(rest)),
-            b"getslotmigrations" => Some(alone(Self::List, "getslotmigrations")),
-            b"cancelslotmigrations" => Some(alone(Self::Cancel, "cancelslotmigrations")),
-            _ => None,
-        }
-    }
-}
-
-/// `SLOTSRANGE start end [start end ...] NODE id`, once or more.
-fn parse_start(words: &[&[u8]]) -> Result<Order, String> {
-    const SYNTAX: &str = "ERR syntax error";
-    if words.is_empty() {
-        return Err("ERR wrong number of arguments for 'cluster|migrateslots' command".to_owned());
-    }
-    let mut parts: Vec<(SlotSet, NodeId)> = Vec::new();
-    let mut rest = words;
-    while let Some((word, behind)) = rest.split_first() {
-        if !word.eq_ignore_ascii_case(b"slotsrange") {
-            return Err(SYNTAX.to_owned());
-        }
-        let end = behind.iter().position(|word| word.eq_ignore_ascii_case(b"node"));
-        let (ranges, tail) = behind.split_at(end.ok_or(SYNTAX)?);
-        if ranges.is_empty() || ranges.len() % 2 == 1 {
-            return Err(SYNTAX.to_owned());
-        }
-        let slots = holdfast_cluster::command::parse::slot_ranges(ranges)
-            .map_err(|error| error.to_string())?;
-        let id = tail.get(1).ok_or(SYNTAX)?;
-        let node = NodeId::from_ascii(id)
-            .map_err(|_| format!("ERR unknown node {}", String::from_utf8_lossy(id)))?;
-        if parts.iter().any(|(other, _)| other.intersects(&slots)) {
-            return Err("ERR a slot is named more than once".to_owned());
-        }
-        parts.push((slots, node));
-        rest = tail.get(2..).unwrap_or_default();
-    }
-    Ok(Order::Start(parts))
-}
-
-/// A key, ready to travel. The value is a clone that shares what is large; turning it into bytes
-/// may take long, so that the thread that sends it does it.
-#[derive(Debug, Clone)]
-pub struct Packed {
-    /// The key.
-    pub key: Vec<u8>,
-    /// Milliseconds that it has to live; 0 for ever.
-    pub ttl_ms: u64,
-    /// Its value.
-    pub value: Value,
-    /// How it is written.
-    pub limits: Limits,
-}
-
-impl Packed {
-    /// About how many bytes it has.
-    pub fn bytes(&self) -> usize {
-        self.key.len() + self.value.heap_bytes()
-    }
-
-    /// The value as DUMP gives it.
-    pub fn payload(&self) -> Vec<u8> {
-        dump_payload(&self.value, &self.limits)
-    }
-}
-
-/// Keys that are locked until [`KeyOrder::Delivered`] names their lock.
+/// Keys that are locked until [`KeyRequest::Delivered`] names their lock.
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Number of the lock.
     pub lock: u64,
     /// The keys.
-    pub keys: Vec<Packed>,
+    pub keys: Vec<PackedKey>,
 }
-
-/// What a migration's thread wants of the core, and what the bus thread tells it.
-pub enum KeyOrder {
-    /// Send all keys of these slots, and all that changes.
-    Export {
-        /// Number of the job.
-        job: u64,
-        /// The slots.
-        slots: SlotSet,
-        /// Gets the stream.
-        feed: mpsc::Sender<export::Piece>,
-        /// How much of it is on its way.
-        flow: Arc<flow_control::Flow>,
-        /// Gets the number of keys and how values are written, or why there are none.
-        reply: mpsc::Sender<Result<(u64, Limits), String>>,
-    },
-    /// There is room for more of the stream.
-    Look,
-    /// Serve the job's slots no longer.
-    Close {
-        /// Number of the job.
-        job: u64,
-    },
-    /// Serve them again; the stream goes on.
-    Open {
-        /// Number of the job.
-        job: u64,
-        /// Slots that a former life of this node has closed.
-        slots: SlotSet,
-    },
-    /// The job needs nothing more.
-    End {
-        /// Number of the job.
-        job: u64,
-    },
-    /// A former life has said that another node may take these slots: they are not served before
-    /// [`KeyOrder::Open`].
-    Hold(SlotSet),
-    /// Whether the replicas know that another node may claim these slots.
-    WhoHeard {
-        /// The slots.
-        slots: SlotSet,
-        /// Gets the answer.
-        reply: mpsc::Sender<announcements::Heard>,
-    },
-    /// How many keys must go until these slots are empty; 0 on a replica, whose primary knows.
-    Count {
-        /// The slots.
-        slots: SlotSet,
-        /// Gets the number.
-        reply: mpsc::Sender<u64>,
-    },
-    /// The cluster's answer to a claim on slots that came on that connection.
-    Claimed {
-        /// The connection.
-        client: ClientId,
-        /// Whether the claim stands.
-        result: Result<(), String>,
-    },
-    /// A step of `HOLDFAST MOVEKEYS`.
-    Drain(drain::Request),
-    /// A MIGRATE came to its end.
-    Delivered {
-        /// The lock.
-        lock: u64,
-        /// Places of the keys to delete.
-        arrived: Vec<usize>,
-        /// The client's reply.
-        token: AnswerToken,
-        /// An error, or OK.
-        result: Result<(), String>,
-        /// The connection, when it can be used again.
-        connection: Option<Kept>,
-    },
-}
-
-/// A connection of MIGRATE that can be used again.
-pub struct Kept(pub(crate) key_mover::Target, pub(crate) Box<peer::Peer>);
 
 /// The core's part of all migrations.
 #[derive(Default)]
@@ -274,35 +100,35 @@ pub struct Migrations {
 }
 
 /// Carries out what others want of the keyspace.
-pub(crate) fn on_order(core: &mut Core, order: KeyOrder) {
+pub(crate) fn on_order(core: &mut Core, order: KeyRequest) {
     match order {
-        KeyOrder::Export { job, slots, feed, flow, reply } => {
+        KeyRequest::Export { job, slots, feed, flow, reply } => {
             let begun = export::begin(core, job, slots, feed, flow);
             if reply.send(begun).is_err() {
                 export::end(core, job);
             }
         }
-        KeyOrder::Look => {}
-        KeyOrder::Drain(request) => drain::on_request(core, request),
-        KeyOrder::Close { job } => export::close(core, job),
-        KeyOrder::Open { job, slots } => {
+        KeyRequest::Look => {}
+        KeyRequest::Drain(request) => drain::on_request(core, request),
+        KeyRequest::Close { job } => export::close(core, job),
+        KeyRequest::Open { job, slots } => {
             export::open(core, job);
             core.migrations.exports.release(&slots);
         }
-        KeyOrder::End { job } => export::end(core, job),
-        KeyOrder::Hold(slots) => core.migrations.exports.hold(&slots),
-        KeyOrder::WhoHeard { slots, reply } => {
+        KeyRequest::End { job } => export::end(core, job),
+        KeyRequest::Hold(slots) => core.migrations.exports.hold(&slots),
+        KeyRequest::WhoHeard { slots, reply } => {
             let _ = reply.send(announcements::heard(core, &slots));
         }
-        KeyOrder::Count { slots, reply } => {
+        KeyRequest::Count { slots, reply } => {
             let is_replica = core.replication.is_replica();
             // What is on its way in is nothing that was left behind.
             let slots = slots.difference(&core.migrations.imports.slots());
             let _ =
                 reply.send(if is_replica { 0 } else { lost_slots::keys_until_gone(core, &slots) });
         }
-        KeyOrder::Claimed { client, result } => import::on_claimed(core, client, result),
-        KeyOrder::Delivered { lock, arrived, token, result, connection } => {
+        KeyRequest::Claimed { client, result } => import::on_claimed(core, client, result),
+        KeyRequest::Delivered { lock, arrived, token, result, connection } => {
             keys::on_delivered(core, lock, &arrived, token, result, connection);
         }
     }
@@ -375,11 +201,6 @@ pub(crate) fn forget_all(core: &mut Core) {
 /// A connection has ended.
 pub(crate) fn on_client_closed(core: &mut Core, id: ClientId) {
     import::on_client_closed(core, id);
-}
-
-/// The stage at which migrations rest (DEBUG MIGRATION-HOLD).
-pub(crate) fn held_at(shared: &Shared) -> u8 {
-    shared.migration_held_at.load(std::sync::atomic::Ordering::Relaxed)
 }
 
 /// Slots of others of which this primary has keys, or is about to have some.
@@ -486,44 +307,4 @@ pub fn before_run(core: &mut Core, db: usize, command: &Command, args: &[&[u8]])
             locks.touched(db, key);
         }
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(line: &str) -> Option<Result<Order, String>> {
-        Order::parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn several_ranges_and_several_targets_fit_in_one_order() {
-        let (a, b) = ("aa".repeat(20), "bb".repeat(20));
-        let line = format!("MIGRATESLOTS SLOTSRANGE 0 5 8 9 NODE {a} slotsrange 6 6 node {b}");
-        let Some(Ok(Order::Start(parts))) = read(&line) else { panic!("{:?}", read(&line)) };
-        assert_eq!(parts[0].0.ranges(), [(0, 5), (8, 9)]);
-        assert_eq!(parts[1].0.ranges(), [(6, 6)]);
-        assert_eq!(parts[1].1.to_string(), b);
-    }
-
-    #[test]
-    fn what_makes_no_sense_is_refused() {
-        let a = "aa".repeat(20);
-        for line in [
-            "migrateslots".to_owned(),
-            "migrateslots SLOTSRANGE 0 5".to_owned(),
-            format!("migrateslots SLOTSRANGE NODE {a}"),
-            format!("migrateslots SLOTSRANGE 0 NODE {a}"),
-            format!("migrateslots SLOTSRANGE 5 0 NODE {a}"),
-            format!("migrateslots SLOTSRANGE 0 16384 NODE {a}"),
-            format!("migrateslots SLOTSRANGE 0 5 NODE {a} SLOTSRANGE 5 6 NODE {a}"),
-            format!("migrateslots SLOTSRANGE 0 5 NODE {a} more"),
-            "migrateslots SLOTSRANGE 0 5 NODE xyz".to_owned(),
-            "getslotmigrations now".to_owned(),
-        ] {
-            assert!(matches!(read(&line), Some(Err(_))), "{line}");
-        }
-        assert_eq!(read("cancelslotmigrations"), Some(Ok(Order::Cancel)));
-        assert_eq!(read("nodes"), None);
-    }
 }

@@ -9,6 +9,7 @@
 
 pub mod boot;
 pub mod data_marker;
+pub(crate) mod disk_events;
 pub(crate) mod faults;
 pub(crate) mod held_output;
 mod info;
@@ -19,13 +20,13 @@ pub mod snapshot;
 
 use std::path::PathBuf;
 
-use crate::commands::AnswerToken;
 use crate::config::{Config, Name};
 use crate::disk::aof_files::AofNames;
 use crate::disk::batch_writer::{self, Scribe};
 use crate::disk::{Fsync, ToDisk};
 use crate::engine::core::Core;
 use crate::engine::shutdown;
+use crate::messages::reply::AnswerToken;
 use held_output::hold;
 use rewrite::{Rewrite, may_rewrite, outgrown, start_rewrite};
 use snapshot::{Purpose, Snapshots};

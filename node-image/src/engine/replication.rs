@@ -39,13 +39,13 @@ use holdfast_wire::slot::Slot;
 use mio::Token;
 
 use crate::base::effect_log::EntryKind;
-use crate::cluster_bus::ToBus;
-use crate::commands::CommandError;
 use crate::config::{Config, Name, TABLE};
-use crate::engine::clients::ClientId;
+use crate::engine::clients::{ClientId, watch};
 use crate::engine::core::Core;
 use crate::engine::oom_score;
 use crate::engine::persistence::{self, boot};
+use crate::messages::bus::ToBus;
+use crate::messages::reply::CommandError;
 use history::{History, StreamId};
 
 pub use info::append_info;
@@ -250,7 +250,7 @@ pub fn become_primary(core: &mut Core) {
         core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$7\r\nDISCARD\r\n");
     }
     core.log.forget_selected_db();
-    crate::commands::transaction::discard(core, core.primary_client);
+    watch::discard(core, core.primary_client);
     // Replicas learn the new id by asking again; they go on from where they are.
     feed::close_all(core);
     core.choose_expiry_rule();

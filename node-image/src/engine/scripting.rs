@@ -22,11 +22,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Instant;
 
-use crate::commands::CommandError;
 use crate::config::{Config, Name};
 use crate::lua::api::sha1_hex;
 use crate::lua::runtime::Engine;
 use crate::lua::shebang::{self, ScriptFlags};
+use crate::messages::reply::CommandError;
 use recent::Recent;
 use session::Program;
 

@@ -16,13 +16,13 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use holdfast_cluster::HandOver;
 use holdfast_wire::state::BootState;
 
-use crate::cluster_bus::ToBus;
-use crate::commands::{AnswerToken, CommandError};
 use crate::config::Name;
 use crate::disk::ToDisk;
 use crate::engine::clients::ClientKind;
 use crate::engine::core::Core;
 use crate::engine::{migration, persistence, replication};
+use crate::messages::bus::ToBus;
+use crate::messages::reply::{AnswerToken, CommandError};
 
 /// How long a hand-over may take.
 const HAND_OVER_MS: u64 = 5000;

@@ -11,7 +11,7 @@ use sha1::{Digest, Sha1};
 
 use super::host::{self, Host};
 use super::{debugger, reply, runtime};
-use crate::commands::CommandError;
+use crate::messages::reply::CommandError;
 
 /// The version that scripts are told: whose dialect the scripts' functions speak.
 const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);

@@ -8,7 +8,7 @@
 use holdfast_wire::resp::reply::ReplyBuf;
 use scoped_tls_hkt::scoped_thread_local;
 
-use crate::commands::CommandError;
+use crate::messages::reply::CommandError;
 
 scoped_thread_local!(static mut HOST: for<'a> &'a mut (dyn Host + 'a));
 

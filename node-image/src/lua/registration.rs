@@ -10,7 +10,6 @@ use mlua::{Function, Lua, MultiValue, Table, Value};
 
 use super::api::{self, failure};
 use super::shebang::ScriptFlags;
-use crate::engine::scripting::functions::header::{BAD_NAME, is_name};
 
 /// A function of a library.
 #[derive(Debug)]
@@ -174,3 +173,12 @@ fn checked(name: &[u8]) -> mlua::Result<String> {
     }
     Ok(String::from_utf8_lossy(name).into_owned())
 }
+
+/// Names of libraries and functions are words of letters, digits and underscores.
+pub(crate) fn is_name(name: &[u8]) -> bool {
+    !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+}
+
+/// What is said of a name that is none.
+pub(crate) const BAD_NAME: &str = "Library names can only contain letters, numbers, or \
+                                   underscores(_) and must be at least one character long";

@@ -24,7 +24,7 @@ use super::debugger::Debugger;
 use super::host::{self, Host};
 use super::registration::{self, Registered};
 use super::{api, bulk, libraries};
-use crate::commands::CommandError;
+use crate::messages::reply::CommandError;
 
 /// Memory that scripts may hold, all together.
 pub const LUA_BYTES_MAX: usize = 256 * 1024 * 1024;

@@ -2,7 +2,7 @@
 //!
 //! Not known here: what the flags do.
 
-use crate::commands::CommandError;
+use crate::messages::reply::CommandError;
 
 /// What a script or a function says of itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -3,22 +3,24 @@
 //! Everything here is read without a lock. Not known here: who changes it, but for the rule that
 //! the core alone stores a new configuration and the bus thread alone a new routing.
 
+pub(crate) mod bus_view;
+pub(crate) mod lease;
+pub(crate) mod resharding;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
 
 use arc_swap::ArcSwap;
 use holdfast_wire::id::BootId;
 use holdfast_wire::state::BootState;
 
+use super::mounted::FileReport;
 use crate::base::clock;
 use crate::base::stats::Stats;
-use crate::cluster_bus::state;
-use crate::config::Config;
 use crate::config::logging::Log;
-use crate::engine::acl::mounted::FileReport;
-use crate::engine::dispatch::write_lease;
-use crate::engine::migration::open_slots;
-use crate::net::tls;
+use crate::config::{Config, Name};
+use crate::net::tls::{self, Contexts};
 
 /// What all threads may look at.
 pub struct Shared {
@@ -43,13 +45,13 @@ pub struct Shared {
     /// The clock that the bus and the cores compare leases by.
     pub clock: clock::SteadyClock,
     /// Until when this node may acknowledge writes.
-    pub leave: write_lease::Leave,
+    pub leave: lease::WriteLease,
     /// What the bus thread last showed.
-    pub bus: state::BusView,
+    pub bus: bus_view::BusView,
     /// A stage at which slot migrations rest (DEBUG MIGRATION-HOLD); 0 for none.
     pub migration_held_at: AtomicU8,
     /// Open slots and misplaced keys, as the core last reported them.
-    pub resharding: open_slots::Resharding,
+    pub resharding: resharding::Resharding,
     boot: AtomicU8,
 }
 
@@ -73,10 +75,10 @@ impl Shared {
             users: ArcSwap::default(),
             config_file: ArcSwap::default(),
             clock: clock::SteadyClock::default(),
-            leave: write_lease::Leave::default(),
-            bus: state::BusView::default(),
+            leave: lease::WriteLease::default(),
+            bus: bus_view::BusView::default(),
             migration_held_at: AtomicU8::new(0),
-            resharding: open_slots::Resharding::default(),
+            resharding: resharding::Resharding::default(),
             boot: AtomicU8::new(0),
         }
     }
@@ -101,4 +103,14 @@ impl Shared {
         };
         self.boot.store(number, Relaxed);
     }
+}
+
+/// Certificates for talking to other nodes; none where nodes speak in the clear.
+pub(crate) fn cluster_tls(shared: &Shared) -> Option<Arc<Contexts>> {
+    shared.config.load().yes(Name::TlsCluster).then(|| shared.tls.contexts()).flatten()
+}
+
+/// The stage at which migrations rest (DEBUG MIGRATION-HOLD).
+pub(crate) fn migration_held_at(shared: &Shared) -> u8 {
+    shared.migration_held_at.load(std::sync::atomic::Ordering::Relaxed)
 }

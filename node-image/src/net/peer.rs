@@ -231,3 +231,6 @@ fn address_of(host: &str, port: u16) -> Result<SocketAddr, String> {
     let mut found = (host, port).to_socket_addrs().map_err(|error| error.to_string())?;
     found.next().ok_or_else(|| "the name has no address".to_owned())
 }
+
+/// Where keys go: host, port and credentials.
+pub(crate) type Target = (String, u16, Credentials);

@@ -22,7 +22,8 @@ mod verify;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwapOption;
@@ -37,10 +38,6 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion
 
 use self::identity::{Certificate, Identity, Uses};
 use crate::config::{Config, Directive, Name};
-use crate::messages::shared::Shared;
-
-/// How often the files are looked at.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
 /// Why the files cannot be used. Each message names the directive.
 #[derive(Debug, thiserror::Error)]
@@ -271,7 +268,7 @@ impl Tls {
 
     /// Loads what has changed on disk. A fault is checked again each time, since it can end by
     /// itself: a certificate becomes valid, or the files are restored.
-    fn refresh(&self, config: &Config) {
+    pub(crate) fn refresh(&self, config: &Config) {
         let Some(current) = self.contexts() else { return };
         // The announced hostname can change without any `tls-*` directive.
         let uses = Uses::of(config);
@@ -293,24 +290,6 @@ impl Tls {
             self.report(rejection.map(|found| found.message));
         }
     }
-}
-
-/// Puts the contexts in force and keeps them as new as their files, until the process ends. That
-/// holds, too, for what CONFIG SET puts in force later.
-pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
-    shared.tls.apply(&shared.config.load())?;
-    let watched = Arc::clone(shared);
-    let watch = move || {
-        loop {
-            std::thread::sleep(LOOK_PERIOD);
-            watched.tls.refresh(&watched.config.load_full());
-        }
-    };
-    let thread = std::thread::Builder::new().name("certificates".into()).spawn(watch);
-    thread.map(drop).map_err(|error| TlsError::Unfit {
-        what: "a thread for the certificates",
-        reason: error.to_string(),
-    })
 }
 
 impl Contexts {

@@ -29,7 +29,7 @@ use crate::engine::replication::feed;
 const READ_BYTES: usize = 16 * 1024;
 
 /// Looks once. `running` is the client whose script runs.
-pub(crate) fn look(core: &mut Core, running: ClientId) {
+pub(crate) fn serve_others(core: &mut Core, running: ClientId) {
     let (unit, slot) = (take(&mut core.unit), core.current_slot.take());
     let (executing, pushed) = (core.executing.take(), take(&mut core.pushed_to_executing));
     let now_ms = core.now_ms;
@@ -91,7 +91,7 @@ mod tests {
         core.log.append_raw(EntryKind::Effect, 0, None, b"*1\r\n$8\r\nFLUSHALL\r\n");
         core.push(writer, b"+OK\r\n");
         for _ in 0..2 {
-            look(&mut core, running);
+            serve_others(&mut core, running);
             assert_eq!(core.clients.get(writer).unwrap().output.len(), 5);
             assert_eq!(core.to_flush, [writer]);
         }

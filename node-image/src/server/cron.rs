@@ -6,16 +6,16 @@
 use std::time::{Duration, Instant};
 
 use super::EventLoop;
-use super::socket::check_output_size;
+use crate::base::latency_event::Event;
 use crate::config::Name;
 use crate::engine::acl::mounted;
 use crate::engine::clients::memory::tidy_some;
+use crate::engine::clients::output_limit::check_output_size;
 use crate::engine::clients::{self, ClientId};
 use crate::engine::core::Core;
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, snapshot};
 use crate::engine::stats::command_stats::Totals;
-use crate::engine::stats::latency::Event;
 use crate::engine::{config_reload, dispatch, migration, replication};
 use crate::net::transport;
 

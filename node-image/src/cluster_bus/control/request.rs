@@ -9,7 +9,7 @@ use holdfast_cluster::{ClusterCommand, SlotChange, host_and_port};
 use holdfast_wire::id::{BootId, ClusterId, NodeId};
 use holdfast_wire::slot::SlotSet;
 
-use crate::engine::migration;
+use crate::messages::migration;
 
 /// A request that was understood.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(crate) enum Order {
     /// A CLUSTER command, `HOLDFAST ADOPT cluster-id` or `HOLDFAST SETSLOTS`.
     Cluster(ClusterCommand),
     /// `CLUSTER MIGRATESLOTS` and its sisters.
-    Migration(migration::Order),
+    Migration(migration::MigrationCommand),
     /// `HOLDFAST MOVEKEYS target start end [start end ...]`.
     MoveKeys {
         /// The node that imports the slots.
@@ -73,9 +73,10 @@ impl Order {
             CountFailureReports, Info, Links, MyId, MyShardId, Nodes, Replicas, Shards, Slots,
         };
         match self {
-            Self::Ping | Self::State | Self::Fence(_) | Self::Migration(migration::Order::List) => {
-                false
-            }
+            Self::Ping
+            | Self::State
+            | Self::Fence(_)
+            | Self::Migration(migration::MigrationCommand::List) => false,
             Self::Dead { .. }
             | Self::External { .. }
             | Self::Migration(_)
@@ -198,7 +199,7 @@ fn external(address: &[u8], port: &[u8]) -> Result<Order, String> {
 }
 
 fn cluster(words: &[&[u8]]) -> Result<Order, String> {
-    if let Some(order) = migration::Order::parse(words) {
+    if let Some(order) = migration::MigrationCommand::parse(words) {
         return order.map(Order::Migration);
     }
     match parse_cluster(words) {

@@ -9,47 +9,16 @@
 //! target of any version, reaches its replicas and files like any write, and is no part of the
 //! resumable stream. Not known here: when the slots are closed (`transfer.rs`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 
 use super::job::{JobError, Road, connect};
-use super::jobs::Job;
 use super::stream::PATIENCE;
-use crate::engine::scripting::functions::Functions;
+use crate::messages::migration::Libraries;
+use crate::messages::migration::progress::Job;
 use crate::net::peer::{Peer, PeerError, is_disabled};
-
-/// The code of libraries, by name.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Libraries(BTreeMap<String, Arc<[u8]>>);
-
-impl Libraries {
-    /// Catches up with a node's libraries; true when they had changed. Compares no code.
-    pub(crate) fn refresh(&mut self, functions: &Functions) -> bool {
-        let now = functions.libraries();
-        let mut pairs = self.0.values().zip(now.values());
-        if self.0.len() == now.len() && pairs.all(|(old, new)| Arc::ptr_eq(old, &new.source)) {
-            return false;
-        }
-        self.0 = now.iter().map(|(name, new)| (name.clone(), Arc::clone(&new.source))).collect();
-        true
-    }
-
-    /// Reads the RESP2 reply of `FUNCTION LIST WITHCODE`.
-    fn parse(reply: &Value) -> Option<Self> {
-        let library = |entry: &Value| {
-            let (fields, _) = entry.as_array()?.as_chunks::<2>();
-            let field = |wanted: &[u8]| {
-                fields.iter().find(|[name, _]| name.as_bytes() == Some(wanted))?[1].as_bytes()
-            };
-            let name = String::from_utf8_lossy(field(b"library_name")?).into_owned();
-            Some((name, Arc::from(field(b"library_code")?)))
-        };
-        reply.as_array()?.iter().map(library).collect::<Option<_>>().map(Self)
-    }
-}
 
 /// The state of one job's copy. It outlives the job's attempts.
 #[derive(Debug, Default)]

@@ -19,14 +19,14 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use super::functions::LibraryCopy;
-use super::jobs::{Job, JobState};
 use super::transfer::Transfer;
 use crate::base::clock::unix_ms;
-use crate::cluster_bus::{Asker, FromBus, ToBus};
 use crate::config::Name;
-use crate::engine::acl::mounted::peer_password;
-use crate::engine::migration::{KeyOrder, contexts};
-use crate::messages::shared::Shared;
+use crate::config::secrets::peer_password;
+use crate::messages::bus::{Asker, FromBus, ToBus};
+use crate::messages::migration::KeyRequest;
+use crate::messages::migration::progress::{Job, JobState};
+use crate::messages::shared::{Shared, cluster_tls};
 use crate::messages::{Outbox, ToCore};
 use crate::net::peer::{Credentials, Peer, PeerError};
 
@@ -84,13 +84,13 @@ impl JobError {
 }
 
 impl Road {
-    pub(super) fn order(&self, order: KeyOrder) {
+    pub(super) fn order(&self, order: KeyRequest) {
         self.to_core.send(ToCore::Bus(FromBus::Keys(order)));
     }
 
     pub(super) fn ask_core<T>(
         &self,
-        order: impl FnOnce(Sender<T>) -> KeyOrder,
+        order: impl FnOnce(Sender<T>) -> KeyRequest,
     ) -> Result<T, JobError> {
         let (sender, answers) = channel();
         self.order(order(sender));
@@ -200,7 +200,7 @@ fn wait_until_clean(job: &Job, road: &Road) -> Result<(), JobError> {
     let (mut before, mut progress) = (u64::MAX, Instant::now());
     loop {
         let slots = job.slots.difference(&slots_here(job, road));
-        let left = road.ask_core(|reply| KeyOrder::Count { slots, reply })?;
+        let left = road.ask_core(|reply| KeyRequest::Count { slots, reply })?;
         if left == 0 {
             return Ok(());
         }
@@ -232,7 +232,7 @@ pub(super) fn connect(road: &Road, id: NodeId, patience: Duration) -> Result<Pee
     if known.fail {
         return Err(unknown("the node is marked as failed"));
     }
-    let contexts = contexts(&road.shared);
+    let contexts = cluster_tls(&road.shared);
     let names = (known.address.as_str(), known.hostname.as_str());
     let patience = patience.min(ANSWER_PATIENCE);
     Peer::open(names, known.port, contexts.as_deref(), &credentials(&road.shared), patience)
@@ -286,7 +286,7 @@ pub(super) fn settle(job: &Job, road: &Road, slots: &SlotSet, course: &mut Depar
 
 /// Serves the slots again, then takes back the leave to claim them.
 pub(super) fn open_again(job: &Job, road: &Road, slots: &SlotSet) {
-    road.order(KeyOrder::Open { job: job.number, slots: slots.clone() });
+    road.order(KeyRequest::Open { job: job.number, slots: slots.clone() });
     let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_PATIENCE);
     if let Ok(Err(reason)) = answer {
         tracing::warn!("Slot migration {} left its mark: {reason}.", job.name);

@@ -12,7 +12,7 @@ use holdfast_store::rdb::dump_payload;
 use holdfast_store::stream::{Log, Stream, StreamId};
 use holdfast_store::{Limits, Value};
 
-use crate::disk::encoder::Entry;
+use crate::messages::disk::SnapshotEntry;
 
 /// A collection up to this size travels whole.
 const WHOLE_BYTES: usize = 32 * 1024;
@@ -28,7 +28,7 @@ const STRING_BYTES: usize = 256 * 1024;
 type Tell<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
 /// Tells the commands that build the key of this entry.
-pub(super) fn build(entry: &Entry, limits: &Limits, tell: &mut Tell<'_>) {
+pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, tell: &mut Tell<'_>) {
     let key = entry.key.as_slice();
     let at = entry.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
     match &entry.value {
@@ -200,7 +200,7 @@ mod tests {
 
     fn told(value: Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
         let mut all = Vec::new();
-        let entry = Entry { db: 0, key: b"k".to_vec(), value, expires_at_ms, usage: None };
+        let entry = SnapshotEntry { db: 0, key: b"k".to_vec(), value, expires_at_ms, usage: None };
         build(&entry, &Limits::new(HashSeed([0; 16])), &mut |words| {
             all.push(words.iter().map(|word| word.to_vec()).collect());
         });

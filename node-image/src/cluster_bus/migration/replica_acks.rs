@@ -22,8 +22,7 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
 use super::job::{JobError, LOOK_EVERY, Road, connect};
-use crate::engine::migration::KeyOrder;
-use crate::engine::migration::announcements::Heard;
+use crate::messages::migration::{KeyRequest, ReplicaAcks};
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
 /// How long replicas may make no progress before the job fails.
@@ -239,9 +238,9 @@ fn standing(info: &str) -> Look {
 pub(super) struct Leave {
     durable: Receiver<Result<Reply, String>>,
     epoch_max: Option<u64>,
-    heard: Option<Receiver<Heard>>,
+    heard: Option<Receiver<ReplicaAcks>>,
     /// Who had heard it when that was last known.
-    by: Heard,
+    by: ReplicaAcks,
     asked: Instant,
 }
 
@@ -249,7 +248,7 @@ impl Leave {
     /// Asks for it.
     pub(super) fn ask(road: &Road, slots: &SlotSet, target: NodeId) -> Self {
         let durable = road.transit(slots, TransitChange::Leave(target));
-        let by = Heard::BySomeSoon;
+        let by = ReplicaAcks::BySomeSoon;
         Self { durable, epoch_max: None, heard: None, by, asked: Instant::now() }
     }
 
@@ -264,7 +263,7 @@ impl Leave {
             return None;
         };
         match self.heard.as_ref().map(Receiver::try_recv) {
-            Some(Ok(Heard::ByAll)) => return Some(News::MayLeave(epoch_max)),
+            Some(Ok(ReplicaAcks::ByAll)) => return Some(News::MayLeave(epoch_max)),
             Some(Ok(by)) => self.by = by,
             Some(Err(TryRecvError::Empty)) => return None,
             _ => {}
@@ -273,19 +272,19 @@ impl Leave {
             return Some(News::MayNot);
         }
         let (reply, heard) = channel();
-        road.order(KeyOrder::WhoHeard { slots: slots.clone(), reply });
+        road.order(KeyRequest::WhoHeard { slots: slots.clone(), reply });
         self.heard = Some(heard);
         None
     }
 
     /// True when a replica that does not follow this node has kept it from giving its word.
     pub(super) fn is_unheard(&self) -> bool {
-        self.epoch_max.is_some() && matches!(self.by, Heard::NotByAll(_))
+        self.epoch_max.is_some() && matches!(self.by, ReplicaAcks::NotByAll(_))
     }
 
     /// That replica, if it is known.
     pub(super) fn missing(&self) -> Option<NodeId> {
-        if let Heard::NotByAll(replica) = self.by { replica } else { None }
+        if let ReplicaAcks::NotByAll(replica) = self.by { replica } else { None }
     }
 }
 

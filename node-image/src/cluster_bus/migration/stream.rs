@@ -16,10 +16,10 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::{self, Parser, encode_into};
 
 use super::job::{LOOK_EVERY, Road, connect};
-use super::jobs::Job;
 use crate::base::clock::unix_ms;
-use crate::engine::migration::KeyOrder;
-use crate::messages::flow_control::Flow;
+use crate::messages::migration::KeyRequest;
+use crate::messages::migration::flow_control::Flow;
+use crate::messages::migration::progress::Job;
 use crate::net::peer::{Peer, PeerError};
 
 /// A FEED has about so many bytes, and so many are on their way at the same time.
@@ -259,7 +259,7 @@ impl<'a> Line<'a> {
         self.job.acked_ms.store(now_ms, Relaxed);
         self.flow.lend(sent.bytes.len(), changes);
         if self.flow.taken(bytes, changes, now_ms as i64) {
-            self.road.order(KeyOrder::Look);
+            self.road.order(KeyRequest::Look);
         }
     }
 

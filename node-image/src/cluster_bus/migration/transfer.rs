@@ -21,17 +21,17 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::SlotSet;
 
-use super::functions::{Libraries, LibraryCopy};
+use super::functions::LibraryCopy;
 use super::job::{JobError, Road, connect, open_again, settle, slot_words};
-use super::jobs::Job;
 use super::key_commands;
 use super::replica_acks::{Leave, Second, Unheard};
 use super::stream::{Line, PATIENCE};
 use crate::base::clock::unix_ms;
-use crate::disk::encoder::Entry;
-use crate::engine::migration::export::Piece;
-use crate::engine::migration::{KeyOrder, held_at};
-use crate::messages::flow_control::Flow;
+use crate::messages::disk::SnapshotEntry;
+use crate::messages::migration::flow_control::Flow;
+use crate::messages::migration::progress::Job;
+use crate::messages::migration::{ExportChunk, KeyRequest, Libraries};
+use crate::messages::shared::migration_held_at;
 use crate::net::peer::{Peer, PeerError};
 
 /// While keys are still to come nobody waits for changes, and they gather for so long: each FEED
@@ -69,7 +69,7 @@ const SPEAK_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct Transfer<'a> {
     line: Line<'a>,
     slots: SlotSet,
-    feed: Receiver<Piece>,
+    feed: Receiver<ExportChunk>,
     limits: Limits,
     libraries: &'a mut LibraryCopy,
     course: Departure,
@@ -101,7 +101,7 @@ impl<'a> Transfer<'a> {
         let (sender, feed) = channel();
         let maxmemory = road.shared.config.load().size(crate::config::Name::Maxmemory);
         let flow = Arc::new(Flow::new(maxmemory));
-        let begun = road.ask_core(|reply| KeyOrder::Export {
+        let begun = road.ask_core(|reply| KeyRequest::Export {
             job: job.number,
             slots: slots.clone(),
             feed: sender,
@@ -129,7 +129,7 @@ impl<'a> Transfer<'a> {
         };
         let result = transfer.pump();
         let result = transfer.end(result);
-        road.order(KeyOrder::End { job: job.number });
+        road.order(KeyRequest::End { job: job.number });
         if result.is_err() {
             transfer.line.abandon();
         }
@@ -173,7 +173,7 @@ impl<'a> Transfer<'a> {
     }
 
     /// The next piece; waits for one only when nothing else is to be done.
-    fn next_piece(&mut self) -> Result<Option<Piece>, JobError> {
+    fn next_piece(&mut self) -> Result<Option<ExportChunk>, JobError> {
         // Once the slots are closed the core has the last word, however long the target is silent.
         if self.line.is_idle() || self.line.hurries {
             return match self.feed.recv_timeout(LOOK_EVERY) {
@@ -189,10 +189,10 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    fn pass_on(&mut self, piece: Piece) -> Result<(), JobError> {
+    fn pass_on(&mut self, piece: ExportChunk) -> Result<(), JobError> {
         let line = &mut self.line;
         match piece {
-            Piece::Keys(entries, bytes) => {
+            ExportChunk::Keys(entries, bytes) => {
                 line.flow.streams(bytes);
                 for entry in &entries {
                     line.spare_target()?;
@@ -201,16 +201,16 @@ impl<'a> Transfer<'a> {
                 }
                 line.weight.bytes += bytes;
             }
-            Piece::Read(entries, bytes) => {
+            ExportChunk::Read(entries, bytes) => {
                 entries.iter().try_for_each(|entry| build(line, entry, &self.limits))?;
                 line.weight.changes += bytes;
             }
-            Piece::Effects(db, bytes) => {
+            ExportChunk::Effects(db, bytes) => {
                 line.select(db)?;
                 line.effects(&bytes)?;
             }
-            Piece::Libraries(libraries) => self.libraries.set_source(libraries),
-            Piece::Walked => {
+            ExportChunk::Libraries(libraries) => self.libraries.set_source(libraries),
+            ExportChunk::Walked => {
                 self.is_walked = true;
                 let (name, left) = (&line.job.name, line.flow.bytes());
                 tracing::info!(
@@ -218,8 +218,8 @@ impl<'a> Transfer<'a> {
                 );
                 line.flow.only_changes(unix_ms() as i64);
             }
-            Piece::Last => self.closed = Some(Instant::now()),
-            Piece::Spoilt(reason) => return Err(JobError::Spoilt(reason)),
+            ExportChunk::Last => self.closed = Some(Instant::now()),
+            ExportChunk::Spoilt(reason) => return Err(JobError::Spoilt(reason)),
         }
         Ok(())
     }
@@ -229,7 +229,7 @@ impl<'a> Transfer<'a> {
         let is_near = self.is_walked
             && self.line.flow.bytes() < NEARLY_DONE_BYTES
             && Instant::now() >= self.close_after
-            && held_at(&self.line.road.shared) != 1;
+            && migration_held_at(&self.line.road.shared) != 1;
         match (self.course, self.closed) {
             (Departure::Flowing, _) if is_near => self.ask_leave()?,
             (Departure::Asking, _) if is_near => self.hear_leave()?,
@@ -246,7 +246,7 @@ impl<'a> Transfer<'a> {
                     self.serve_again(News::TooSlow, "the target lacks function libraries");
                     return Ok(());
                 }
-                while held_at(&self.line.road.shared) == 2 {
+                while migration_held_at(&self.line.road.shared) == 2 {
                     std::thread::sleep(LOOK_EVERY);
                 }
                 if let Step::SayTake(epoch_max) = self.course.on(News::AllSent) {
@@ -293,7 +293,7 @@ impl<'a> Transfer<'a> {
             tracing::info!("Slot migration {}: the slots change hands.", self.line.job.name);
             self.unheard.ends();
             self.line.hurries = true;
-            road.order(KeyOrder::Close { job: self.line.job.number });
+            road.order(KeyRequest::Close { job: self.line.job.number });
             return Ok(());
         }
         // What could not be written is still in the node's mind, and would bind it.
@@ -362,7 +362,7 @@ impl<'a> Transfer<'a> {
 }
 
 /// Adds the requests that build a key.
-fn build(line: &mut Line<'_>, entry: &Entry, limits: &Limits) -> Result<(), PeerError> {
+fn build(line: &mut Line<'_>, entry: &SnapshotEntry, limits: &Limits) -> Result<(), PeerError> {
     let mut result = line.select(entry.db as usize);
     key_commands::build(entry, limits, &mut |words| {
         if result.is_ok() {

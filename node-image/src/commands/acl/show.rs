@@ -4,7 +4,7 @@ use holdfast_store::number::parse_i64;
 use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::{CommandError, Ctx, Outcome};
-use crate::engine::acl::commands::{CATEGORIES, of_category};
+use crate::engine::acl::commands::{CATEGORIES, full_name};
 use crate::engine::acl::{Entry, Selector};
 
 /// Refusals that ACL LOG shows without a number.
@@ -69,7 +69,7 @@ pub(super) fn cat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
                 let category = String::from_utf8_lossy(category);
                 return Err(CommandError::text(format!("ERR Unknown category '{category}'")));
             }
-            of_category(&lower)
+            ctx.core.commands.in_category(&lower).map(full_name).collect()
         }
         _ => return Err(unknown_form(args)),
     };

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use holdfast_store::number::parse_i64;
 
-use super::listing::flags;
 use crate::commands::CommandError;
+use crate::engine::clients::description::flags;
 use crate::engine::clients::{Client, ClientKind};
 use crate::engine::core::Core;
 

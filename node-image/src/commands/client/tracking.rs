@@ -7,7 +7,7 @@ use holdfast_store::number::parse_i64;
 use super::me;
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::clients::tracking::Tracking;
+use crate::engine::clients::tracking::{Tracking, redirection};
 use crate::engine::keyspace::access::{DONE, Ended};
 
 fn text(text: &'static str) -> CommandError {
@@ -106,7 +106,7 @@ fn collision(prefix: &[u8], what: &str, other: &[u8]) -> CommandError {
 }
 
 /// `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX p...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-pub(super) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(crate) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
     let (mut wish, prefixes) = parse(ctx, args.get(3..).unwrap_or_default())?;
     let on = super::on_or_off(args.get(2))?;
     if on {
@@ -146,11 +146,6 @@ pub(super) fn caching(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
     tracking.caching = true;
     ctx.reply.ok();
     DONE
-}
-
-/// Whom CLIENT LIST and others name as the one that is told: -1 without tracking, 0 the client.
-pub(super) fn redirection(tracking: Option<&Tracking>) -> i64 {
-    tracking.map_or(-1, |tracking| tracking.redirect.map_or(0, |serial| serial as i64))
 }
 
 /// `CLIENT GETREDIR`

@@ -6,8 +6,8 @@ use holdfast_store::number::parse_i64;
 use holdfast_wire::id::NodeId;
 
 use super::allowed;
-use crate::cluster_bus::ToBus;
 use crate::commands::{CommandError, Ctx, Outcome};
+use crate::messages::bus::ToBus;
 
 fn in_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
     if ctx.core.is_cluster() {

@@ -1,10 +1,10 @@
 //! Promises of the manual, and the table of commands in the docs that is written from it.
 
 use super::*;
-use crate::commands::Group;
+use crate::commands::{Group, table};
 
 fn full_name(command: &Command) -> String {
-    match table::full_name(command) {
+    match command_table::full_name(command) {
         ("", name) => name.to_owned(),
         (container, name) => format!("{container}|{name}"),
     }

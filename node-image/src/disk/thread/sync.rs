@@ -16,11 +16,12 @@ use std::time::{Duration, Instant};
 
 use super::Disk;
 use crate::base::durable;
-use crate::cluster_bus::ToBus;
+use crate::base::latency_event::Event;
 use crate::config::{Config, Name, cpu_affinity};
 use crate::disk::aof_files::{AofError, AofSet, BackgroundSync};
-use crate::disk::{FromDisk, Fsync, ToDisk};
-use crate::engine::stats::latency::events::Event;
+use crate::disk::{Fsync, ToDisk};
+use crate::messages::bus::ToBus;
+use crate::messages::disk::FromDisk;
 use crate::messages::{Outbox, ToCore, mailbox};
 
 const SYNC_EVERY: Duration = Duration::from_secs(1);

@@ -12,11 +12,10 @@
 //!
 //! Not known here: keys, channels, users.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::LazyLock;
+use std::collections::BTreeMap;
 
 use super::rule::RuleError;
-use crate::commands::table;
+use crate::engine::dispatch::command_table::{self, COMMANDS_MAX, CommandTable};
 use crate::engine::dispatch::spec::{Command, Flags};
 
 /// Categories in the order of ACL CAT.
@@ -44,54 +43,12 @@ pub const CATEGORIES: [&str; 21] = [
     "scripting",
 ];
 
-/// All commands and subcommands with a number each.
-struct Numbered {
-    commands: Vec<&'static Command>,
-    by_address: HashMap<usize, usize>,
-}
-
-static NUMBERED: LazyLock<Numbered> = LazyLock::new(|| {
-    let mut commands = Vec::new();
-    for command in table::all() {
-        commands.push(*command);
-        commands.extend(command.subcommands);
-    }
-    let address = |(number, command): (usize, &&'static Command)| (address(command), number);
-    let by_address = commands.iter().enumerate().map(address).collect();
-    Numbered { commands, by_address }
-});
-
-fn address(command: &Command) -> usize {
-    std::ptr::from_ref(command).addr()
-}
-
-fn number(command: &Command) -> Option<usize> {
-    NUMBERED.by_address.get(&address(command)).copied()
-}
-
 /// The name of a command, for a subcommand `container|name`.
 pub fn full_name(command: &Command) -> String {
-    match table::full_name(command) {
+    match command_table::full_name(command) {
         ("", name) => name.to_owned(),
         (container, name) => format!("{container}|{name}"),
     }
-}
-
-/// The command of a full name.
-pub fn find(name: &str) -> Option<&'static Command> {
-    match name.split_once('|') {
-        None => table::find(name.as_bytes()),
-        Some((container, sub)) => {
-            table::find_subcommand(table::find(container.as_bytes())?, sub.as_bytes())
-        }
-    }
-}
-
-/// Commands and subcommands of a category, by their full names.
-pub fn of_category(category: &str) -> Vec<String> {
-    let category = format!("@{category}");
-    let belongs = |command: &&&Command| command.categories().contains(&category.as_str());
-    NUMBERED.commands.iter().filter(belongs).map(|command| full_name(command)).collect()
 }
 
 /// A set of commands.
@@ -106,7 +63,7 @@ pub struct CommandSet {
 
 impl Default for CommandSet {
     fn default() -> Self {
-        let words = NUMBERED.commands.len().div_ceil(64);
+        let words = COMMANDS_MAX / 64;
         let rules = vec!["-@all".to_owned()];
         CommandSet { all: false, allowed: vec![0; words], firsts: BTreeMap::new(), rules }
     }
@@ -123,7 +80,7 @@ impl CommandSet {
         if self.all || command.flags.has(Flags::NO_AUTH) {
             return true;
         }
-        let Some(number) = number(command) else { return false };
+        let number = command.place;
         self.has(number)
             || self.firsts.get(&number).is_some_and(|firsts| {
                 let first = args.get(1).copied().unwrap_or_default();
@@ -136,9 +93,24 @@ impl CommandSet {
         self.rules.join(" ")
     }
 
+    /// Applies `+@all` or `-@all`.
+    pub(super) fn set_all(&mut self, allow: bool) {
+        *self = CommandSet::default();
+        if allow {
+            self.all = true;
+            self.allowed.fill(u64::MAX);
+            self.rules = vec!["+@all".to_owned()];
+        }
+    }
+
     /// Applies `+what` or `-what`: a command, a subcommand, a command with a first argument, or a
     /// category with its `@`.
-    pub fn apply(&mut self, allow: bool, what: &str) -> Result<(), RuleError> {
+    pub fn apply_rule(
+        &mut self,
+        table: &CommandTable,
+        allow: bool,
+        what: &str,
+    ) -> Result<(), RuleError> {
         let what = what.to_ascii_lowercase();
         let sign = if allow { '+' } else { '-' };
         let before = (self.all, self.allowed.clone(), self.firsts.clone());
@@ -146,16 +118,11 @@ impl CommandSet {
             !self.all && self.firsts.is_empty() && self.allowed.iter().all(|w| *w == 0);
         match what.strip_prefix('@') {
             Some("all") => {
-                *self = CommandSet::default();
-                if allow {
-                    self.all = true;
-                    self.allowed.fill(u64::MAX);
-                }
-                self.rules = vec![format!("{sign}@all")];
+                self.set_all(allow);
                 return Ok(());
             }
-            Some(category) => self.apply_category(allow, category)?,
-            None => self.apply_command(allow, &what)?,
+            Some(category) => self.apply_category(table, allow, category)?,
+            None => self.apply_command(table, allow, &what)?,
         }
         // What cannot change anything, now or in a later version, is no rule.
         let void = if allow { before.0 } else { was_nothing };
@@ -169,26 +136,33 @@ impl CommandSet {
         Ok(())
     }
 
-    fn apply_category(&mut self, allow: bool, category: &str) -> Result<(), RuleError> {
+    fn apply_category(
+        &mut self,
+        table: &CommandTable,
+        allow: bool,
+        category: &str,
+    ) -> Result<(), RuleError> {
         if !CATEGORIES.contains(&category) {
             return Err(RuleError::UnknownCommand);
         }
-        let category = format!("@{category}");
-        for command in &NUMBERED.commands {
-            if command.categories().contains(&category.as_str()) {
-                self.set_with_subcommands(command, allow);
-            }
+        for command in table.in_category(category) {
+            self.set_with_subcommands(command, allow);
         }
         Ok(())
     }
 
-    fn apply_command(&mut self, allow: bool, what: &str) -> Result<(), RuleError> {
-        if let Some(command) = find(what) {
+    fn apply_command(
+        &mut self,
+        table: &CommandTable,
+        allow: bool,
+        what: &str,
+    ) -> Result<(), RuleError> {
+        if let Some(command) = table.find_full_name(what) {
             self.set_with_subcommands(command, allow);
             return Ok(());
         }
         let (name, first) = what.rsplit_once('|').ok_or(RuleError::UnknownCommand)?;
-        let command = find(name).ok_or(RuleError::UnknownCommand)?;
+        let command = table.find_full_name(name).ok_or(RuleError::UnknownCommand)?;
         if !allow {
             return Err(RuleError::UnknownCommand);
         }
@@ -202,10 +176,8 @@ impl CommandSet {
         if !command.subcommands.is_empty() && command.name != "debug" {
             return Err(RuleError::UnknownCommand);
         }
-        if let Some(number) = number(command)
-            && !self.has(number)
-        {
-            let firsts = self.firsts.entry(number).or_default();
+        if !self.has(command.place) {
+            let firsts = self.firsts.entry(command.place).or_default();
             if !firsts.iter().any(|known| known == first) {
                 firsts.push(first.to_owned());
             }
@@ -225,7 +197,7 @@ impl CommandSet {
     }
 
     fn set(&mut self, command: &Command, allow: bool) {
-        let Some(number) = number(command) else { return };
+        let number = command.place;
         self.firsts.remove(&number);
         if let Some(word) = self.allowed.get_mut(number / 64) {
             let bit = 1 << (number % 64);
@@ -245,11 +217,12 @@ fn replaces(new: &str, old: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::table;
 
     fn set(rules: &str) -> CommandSet {
         let mut set = CommandSet::default();
         for rule in rules.split_whitespace() {
-            set.apply(rule.starts_with('+'), &rule[1..]).unwrap();
+            set.apply_rule(table::get(), rule.starts_with('+'), &rule[1..]).unwrap();
         }
         set
     }
@@ -257,7 +230,8 @@ mod tests {
     fn allows(set: &CommandSet, request: &str) -> bool {
         let args: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
         let mut command = table::find(args[0]).unwrap();
-        if let Some(sub) = args.get(1).and_then(|sub| table::find_subcommand(command, sub)) {
+        if let Some(sub) = args.get(1).and_then(|sub| command_table::find_subcommand(command, sub))
+        {
             command = sub;
         }
         set.allows(command, &args)
@@ -320,8 +294,11 @@ mod tests {
             ("get|a|b", RuleError::UnknownCommand),
             ("select|", RuleError::Syntax),
         ] {
-            assert_eq!(rules.apply(true, rule), Err(error), "{rule}");
+            assert_eq!(rules.apply_rule(table::get(), true, rule), Err(error), "{rule}");
         }
-        assert_eq!(rules.apply(false, "select|0"), Err(RuleError::UnknownCommand));
+        assert_eq!(
+            rules.apply_rule(table::get(), false, "select|0"),
+            Err(RuleError::UnknownCommand)
+        );
     }
 }

@@ -11,6 +11,7 @@ use super::{Acl, DEFAULT, User, begins_with_all_channels, end_all_of, joined_sel
 use crate::base::durable;
 use crate::config::{Config, Name};
 use crate::engine::core::Core;
+use crate::engine::dispatch::command_table::CommandTable;
 
 /// A file of users that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -81,16 +82,22 @@ pub fn load_at_start(core: &mut Core) -> Result<(), FileError> {
     for words in &config.users {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let Some((name, rules)) = words.split_first() else { continue };
-        let user = from_rules(name, rules, all_channels).map_err(|(rule, why)| {
-            let rule = String::from_utf8_lossy(&rule).into_owned();
-            FileError::Line { rule, why }
-        })?;
+        let user =
+            from_rules(core.commands, name, rules, all_channels).map_err(|(rule, why)| {
+                let rule = String::from_utf8_lossy(&rule).into_owned();
+                FileError::Line { rule, why }
+            })?;
         super::put(core, user);
     }
     Ok(())
 }
 
-fn from_rules(name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<User, (Vec<u8>, String)> {
+fn from_rules(
+    table: &CommandTable,
+    name: &[u8],
+    rules: &[&[u8]],
+    all_channels: bool,
+) -> Result<User, (Vec<u8>, String)> {
     if !super::is_name(name) {
         return Err((name.to_vec(), "Usernames can't contain spaces or null characters".into()));
     }
@@ -99,7 +106,8 @@ fn from_rules(name: &[u8], rules: &[&[u8]], all_channels: bool) -> Result<User, 
     let rules = joined_selectors(rules)
         .map_err(|opened_by| (opened_by, "Unmatched parenthesis in selector definition.".into()))?;
     for rule in rules {
-        user.apply(&rule, all_channels).map_err(|error| (rule.clone(), error.to_string()))?;
+        user.apply_rule(table, &rule, all_channels)
+            .map_err(|error| (rule.clone(), error.to_string()))?;
     }
     Ok(user)
 }
@@ -110,7 +118,8 @@ pub fn load(core: &mut Core) -> Result<(), FileError> {
     let path = path(&core.config).ok_or(FileError::NotConfigured)?;
     let text =
         std::fs::read(&path).map_err(|source| FileError::Read { path: path.clone(), source })?;
-    let (users, faults) = parse(&text, &path, begins_with_all_channels(&core.config));
+    let (users, faults) =
+        parse(core.commands, &text, &path, begins_with_all_channels(&core.config));
     if !faults.is_empty() {
         return Err(FileError::Faults(faults));
     }
@@ -129,6 +138,7 @@ pub fn load(core: &mut Core) -> Result<(), FileError> {
 
 /// The users that a file describes, and what is wrong with its other lines.
 pub(super) fn parse(
+    table: &CommandTable,
     text: &[u8],
     path: &Path,
     all_channels: bool,
@@ -151,7 +161,7 @@ pub(super) fn parse(
             continue;
         }
         let rules: Vec<&[u8]> = words.collect();
-        match from_rules(name, &rules, all_channels) {
+        match from_rules(table, name, &rules, all_channels) {
             Ok(user) => {
                 users.insert(name.to_vec(), user);
             }
@@ -166,7 +176,7 @@ pub fn save(core: &Core) -> Result<(), FileError> {
     let path = path(&core.config).ok_or(FileError::NotConfigured)?;
     let mut text = Vec::new();
     for user in core.acl.users() {
-        text.extend_from_slice(&core.acl.mounted.lasting(user).line());
+        text.extend_from_slice(&core.acl.mounted.lasting(core.commands, user).line());
         text.push(b'\n');
     }
     durable::replace(&path, &text).map_err(|error| {

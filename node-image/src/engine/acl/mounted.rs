@@ -28,47 +28,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_wire::state::revision_of;
-use ring::hmac;
 
 use super::file::parse;
-use super::user::{hash, hex, same_without_telling};
+use super::user::same_without_telling;
 use super::{DEFAULT, User, begins_with_all_channels, put, remove};
-use crate::config::file::{from_args, read_secret, without_line_break};
+use crate::config::file::{self, read_secret, without_line_break};
+use crate::config::secrets::{PEER_PERIOD_MS, hash, peer_password};
 use crate::config::{Config, Name, table};
 use crate::engine::config_reload;
 use crate::engine::core::Core;
+use crate::engine::dispatch::command_table::CommandTable;
+use crate::messages::mounted::{FileChange, FileReport};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
 
 /// How often the files are looked at.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-
-/// So often the peers' password changes: a stranger at a former primary's address is shown it too.
-const PEER_PERIOD_MS: i64 = 120_000;
-
-/// What a file says now.
-#[derive(Debug)]
-pub enum Change {
-    /// `requirepass-file`, with its trailing line break.
-    Accepted(String),
-    /// `masterauth-file`.
-    Shown(String),
-    /// `control-password-file`, from which the peers' password is made.
-    Control(String),
-    /// `users-file`.
-    Users(String),
-    /// The configuration file: what it names as its revision, and what it says.
-    Config(String, Box<Config>),
-}
-
-/// What others may know of a file that is followed.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct FileReport {
-    /// What it names as its revision; empty when it does not.
-    pub revision: String,
-    /// What of it could not be taken over; empty when all was.
-    pub fault: String,
-}
 
 /// What of a change is still to be done.
 #[derive(Debug, Default)]
@@ -90,11 +65,11 @@ impl Mounted {
     }
 
     /// A user as it shall be written down: without what is only good for some time.
-    pub(super) fn lasting(&self, user: &User) -> User {
+    pub(super) fn lasting(&self, table: &CommandTable, user: &User) -> User {
         let mut user = user.clone();
         if user.name == DEFAULT {
             for (password, _) in &self.former {
-                let _ = user.apply(format!("<{password}").as_bytes(), false);
+                let _ = user.apply_rule(table, format!("<{password}").as_bytes(), false);
             }
         }
         user
@@ -112,12 +87,6 @@ impl Mounted {
     pub(super) fn has_made(&self, name: &[u8]) -> bool {
         self.users.contains(name)
     }
-}
-
-/// The peers' password at this time of day; `None` where the node has no secret to make it from.
-pub fn peer_password(config: &Config, now_ms: i64) -> Option<String> {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, config.peer_secret.as_ref()?.as_bytes());
-    Some(hex(hmac::sign(&key, format!("peer {}", now_ms / PEER_PERIOD_MS).as_bytes()).as_ref()))
 }
 
 /// The default user, for a node that names it and shows the peers' password. That of the period
@@ -166,10 +135,11 @@ pub fn load_at_start(core: &mut Core) -> std::io::Result<()> {
 
 /// Watches the files until the process ends; nothing without any. `args` are the command line,
 /// which outweighs the configuration file.
-pub fn start(
+pub fn watch(
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,
     args: Vec<String>,
+    commands: &'static CommandTable,
 ) -> std::io::Result<()> {
     let config = shared.config.load_full();
     let known = |name| Some(config.text(name).to_owned());
@@ -181,18 +151,18 @@ pub fn start(
         told: String::new(),
     };
     let accepted =
-        file(Name::RequirepassFile, plain(Change::Accepted), Some(exact_password(&config)));
+        file(Name::RequirepassFile, plain(FileChange::Accepted), Some(exact_password(&config)));
     let mut watched = vec![
         Watched { load: |path| std::fs::read_to_string(path), ..accepted },
-        file(Name::MasterauthFile, plain(Change::Shown), known(Name::Masterauth)),
+        file(Name::MasterauthFile, plain(FileChange::Shown), known(Name::Masterauth)),
         // It was read a moment ago; to read it once more changes nothing.
-        file(Name::UsersFile, plain(Change::Users), None),
+        file(Name::UsersFile, plain(FileChange::Users), None),
     ];
     if let Some(secret) = config.peer_secret.clone() {
-        watched.push(file(Name::ControlPasswordFile, plain(Change::Control), Some(secret)));
+        watched.push(file(Name::ControlPasswordFile, plain(FileChange::Control), Some(secret)));
     }
     if let Some(path) = config.path.clone().filter(|_| config.yes(Name::FollowConfigFile)) {
-        let read = whole_config(args);
+        let read = whole_config(args, commands);
         watched.push(Watched { path, load: read_secret, read, text: None, told: String::new() });
     }
     watched.retain(|file| !file.path.as_os_str().is_empty());
@@ -211,17 +181,18 @@ pub fn start(
 }
 
 /// From a file's text to what has changed; the error is told and nothing changes.
-type Reading = Box<dyn FnMut(&str) -> Result<Change, String> + Send>;
+type Reading = Box<dyn FnMut(&str) -> Result<FileChange, String> + Send>;
 
-fn plain(change: fn(String) -> Change) -> Reading {
+fn plain(change: fn(String) -> FileChange) -> Reading {
     Box::new(move |text| Ok(change(text.to_owned())))
 }
 
 /// Reads the whole configuration anew.
-fn whole_config(args: Vec<String>) -> Reading {
+fn whole_config(args: Vec<String>, commands: &'static CommandTable) -> Reading {
     Box::new(move |text| {
-        let config = from_args(&args).map_err(|error| error.to_string())?;
-        Ok(Change::Config(revision_of(text).to_owned(), Box::new(config)))
+        let config = file::read(&args, &|name| commands.for_rename(name))
+            .map_err(|error| error.to_string())?;
+        Ok(FileChange::Config(revision_of(text).to_owned(), Box::new(config)))
     })
 }
 
@@ -235,7 +206,7 @@ struct Watched {
 }
 
 impl Watched {
-    fn look(&mut self) -> Option<Change> {
+    fn look(&mut self) -> Option<FileChange> {
         match (self.load)(&self.path) {
             Ok(text) if self.text.as_ref() == Some(&text) => None,
             Ok(text) => {
@@ -255,7 +226,7 @@ impl Watched {
     }
 
     /// Each trouble is told once.
-    fn tell(&mut self, trouble: String) -> Option<Change> {
+    fn tell(&mut self, trouble: String) -> Option<FileChange> {
         if trouble != self.told {
             let path = self.path.display();
             tracing::warn!("Failed to read {path}: {trouble}. What it said stays in force.");
@@ -266,10 +237,10 @@ impl Watched {
 }
 
 /// A file has changed.
-pub fn on_change(core: &mut Core, change: Change) {
+pub fn on_change(core: &mut Core, change: FileChange) {
     let now_ms = core.now_ms;
     match change {
-        Change::Accepted(exact) => {
+        FileChange::Accepted(exact) => {
             add_alias(core, &exact);
             let password = without_line_break(&exact).to_owned();
             let former = core.config.text(Name::Requirepass).to_owned();
@@ -301,19 +272,19 @@ pub fn on_change(core: &mut Core, change: Change) {
                 mounted.former.iter().map(|(kept, _)| format!(">{kept}")).collect();
             change_default(core, &rules);
         }
-        Change::Shown(password) if core.config.text(Name::Masterauth).is_empty() => {
+        FileChange::Shown(password) if core.config.text(Name::Masterauth).is_empty() => {
             configure(core, "masterauth", &password);
         }
-        Change::Shown(password) => {
+        FileChange::Shown(password) => {
             core.acl.mounted.next = Some((password, now_ms));
         }
-        Change::Control(password) => {
+        FileChange::Control(password) => {
             let mut config = Config::clone(&core.config);
             config.peer_secret = Some(password).filter(|password| !password.is_empty());
             core.set_config(config);
         }
-        Change::Users(text) => take_users(core, &text),
-        Change::Config(revision, config) => config_reload::on_change(core, revision, config),
+        FileChange::Users(text) => take_users(core, &text),
+        FileChange::Config(revision, config) => config_reload::on_change(core, revision, config),
     }
 }
 
@@ -351,7 +322,7 @@ fn configure(core: &mut Core, directive: &str, value: &str) {
 fn change_default(core: &mut Core, rules: &[String]) {
     let mut user = User::clone(core.acl.default_user());
     for rule in rules {
-        let _ = user.apply(rule.as_bytes(), false);
+        let _ = user.apply_rule(core.commands, rule.as_bytes(), false);
     }
     put(core, user);
 }
@@ -361,7 +332,7 @@ fn take_users(core: &mut Core, text: &str) {
     let channels = begins_with_all_channels(&core.config);
     let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
     let lines = if first.starts_with('#') { rest } else { text };
-    let (mut users, faults) = parse(lines.as_bytes(), Path::new(&path), channels);
+    let (mut users, faults) = parse(core.commands, lines.as_bytes(), Path::new(&path), channels);
     if !faults.is_empty() {
         tracing::warn!("{faults} Users of these lines stay as they were.");
     }
@@ -404,7 +375,7 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         let rotate = |core: &mut Core, exact: &str| {
-            on_change(core, Change::Accepted(exact.to_owned()));
+            on_change(core, FileChange::Accepted(exact.to_owned()));
             let during = accepted(core);
             core.now_ms += core.config.int(Name::PasswordFileGrace) * 1000;
             cron(core);

@@ -6,6 +6,7 @@ use holdfast_store::glob;
 
 use super::commands::CommandSet;
 use super::rule::RuleError;
+use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::{Command, KeyUse};
 
@@ -44,13 +45,20 @@ impl Selector {
         Selector { all_channels, ..Selector::default() }
     }
 
+    /// A selector that allows everything.
+    pub(super) fn unrestricted() -> Self {
+        let mut selector = Selector { all_keys: true, ..Selector::new(true) };
+        selector.commands.set_all(true);
+        selector
+    }
+
     /// True when it allows everything.
     pub fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.commands.is_all()
     }
 
     /// Applies a rule.
-    pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    pub fn apply_rule(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"allkeys" | b"~*" => {
                 self.all_keys = true;
@@ -68,15 +76,15 @@ impl Selector {
                 self.all_channels = false;
                 self.channels.clear();
             }
-            b"allcommands" => self.commands.apply(true, "@all")?,
-            b"nocommands" => self.commands.apply(false, "@all")?,
-            _ => self.apply_marked(rule)?,
+            b"allcommands" => self.commands.set_all(true),
+            b"nocommands" => self.commands.set_all(false),
+            _ => self.apply_marked(table, rule)?,
         }
         Ok(())
     }
 
     /// Rules that begin with a mark.
-    fn apply_marked(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    fn apply_marked(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         let (mark, rest) = rule.split_first().ok_or(RuleError::Syntax)?;
         match mark {
             b'~' => self.add_keys(true, true, rest),
@@ -111,7 +119,7 @@ impl Selector {
             }
             b'+' | b'-' => {
                 let what = std::str::from_utf8(rest).map_err(|_| RuleError::UnknownCommand)?;
-                self.commands.apply(*mark == b'+', what)
+                self.commands.apply_rule(table, *mark == b'+', what)
             }
             _ => Err(RuleError::Syntax),
         }

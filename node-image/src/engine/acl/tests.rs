@@ -6,7 +6,7 @@ use crate::commands::table;
 fn user(rules: &[&str]) -> User {
     let mut user = User::new(b"u", false);
     for rule in rules {
-        user.apply(rule.as_bytes(), false).unwrap();
+        user.apply_rule(table::get(), rule.as_bytes(), false).unwrap();
     }
     user
 }
@@ -20,7 +20,7 @@ fn check(user: &User, request: &str) -> Result<(), Denied> {
 fn a_new_user_may_nothing_and_cannot_log_in() {
     let user = user(&[]);
     assert_eq!(check(&user, "ping"), Err(Denied::Command));
-    assert!(!user.lets_in(&super::user::hash(b"")));
+    assert!(!user.lets_in(&secrets::hash(b"")));
     assert_eq!(user.line(), b"user u off resetchannels -@all");
 }
 
@@ -57,17 +57,17 @@ fn a_request_must_fit_one_selector_and_the_nearest_one_says_what_is_missing() {
 
 #[test]
 fn a_password_that_was_removed_lets_nobody_in() {
-    let hash = super::user::hash;
+    let hash = secrets::hash;
     let mut user = user(&["on", ">one", ">two"]);
     assert!(user.lets_in(&hash(b"one")) && user.lets_in(&hash(b"two")));
     assert!(!user.lets_in(&hash(b"three")));
-    user.apply(b"<one", false).unwrap();
+    user.apply_rule(table::get(), b"<one", false).unwrap();
     assert!(!user.lets_in(&hash(b"one")));
-    assert_eq!(user.apply(b"<one", false), Err(RuleError::NoSuchPassword));
-    assert_eq!(user.apply(b"#0", false), Err(RuleError::BadHash));
-    user.apply(b"off", false).unwrap();
+    assert_eq!(user.apply_rule(table::get(), b"<one", false), Err(RuleError::NoSuchPassword));
+    assert_eq!(user.apply_rule(table::get(), b"#0", false), Err(RuleError::BadHash));
+    user.apply_rule(table::get(), b"off", false).unwrap();
     assert!(!user.lets_in(&hash(b"two")));
-    user.apply(b"nopass", false).unwrap();
+    user.apply_rule(table::get(), b"nopass", false).unwrap();
     assert!(!user.lets_in(&hash(b"two")), "nobody gets in as a user that is off");
 }
 
@@ -79,7 +79,7 @@ fn a_star_that_was_read_and_written_apart_keeps_the_patterns_beside_it() {
     let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
     let mut again = User::new(b"u", true);
     for rule in joined_selectors(&words).unwrap() {
-        assert_eq!(again.apply(&rule, true), Ok(()));
+        assert_eq!(again.apply_rule(table::get(), &rule, true), Ok(()));
     }
     assert_eq!(again, first);
 }
@@ -91,7 +91,7 @@ fn a_line_makes_the_same_user_again() {
     let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').skip(2).collect();
     let mut again = User::new(b"u", true);
     for rule in joined_selectors(&words).unwrap() {
-        again.apply(&rule, true).unwrap();
+        again.apply_rule(table::get(), &rule, true).unwrap();
     }
     assert_eq!(again.line(), line);
     assert!(again == first);
@@ -101,10 +101,10 @@ fn a_line_makes_the_same_user_again() {
 fn no_pattern_of_a_selector_ends_it_in_the_line_that_is_saved() {
     // The fuzzer's `(~*))` became `(~*) resetchannels -@all)`: a file that could not be read again.
     let mut user = User::new(b"u", false);
-    assert_eq!(user.apply(b"(~*))", false), Err(RuleError::Syntax));
-    assert_eq!(user.apply(b"(~a) +get)", false), Err(RuleError::Syntax));
-    assert_eq!(user.apply(b"(~a[)]b +get)", false), Ok(()));
-    assert_eq!(user.apply(b"~a)", false), Ok(()));
+    assert_eq!(user.apply_rule(table::get(), b"(~*))", false), Err(RuleError::Syntax));
+    assert_eq!(user.apply_rule(table::get(), b"(~a) +get)", false), Err(RuleError::Syntax));
+    assert_eq!(user.apply_rule(table::get(), b"(~a[)]b +get)", false), Ok(()));
+    assert_eq!(user.apply_rule(table::get(), b"~a)", false), Ok(()));
 }
 
 #[test]

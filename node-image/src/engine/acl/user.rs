@@ -2,10 +2,10 @@
 //!
 //! Passwords are kept as SHA-256 only. Not known here: which other users there are.
 
-use ring::digest::{SHA256, digest};
-
 use super::rule::RuleError;
 use super::selector::{Denied, Selector};
+use crate::config::secrets::hash;
+use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::spec::Command;
 
 /// A user.
@@ -48,10 +48,7 @@ impl User {
         let mut user = User::new(b"default", true);
         user.enabled = true;
         user.no_password = true;
-        for rule in [&b"+@all"[..], b"~*"] {
-            // Both rules are known, so that there is nothing to report.
-            let _ = user.root.apply(rule);
-        }
+        user.root = Selector::unrestricted();
         user.unrestricted = true;
         user
     }
@@ -62,14 +59,24 @@ impl User {
     }
 
     /// Applies a rule. `all_channels` is `acl-pubsub-default`, for `reset`.
-    pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
-        self.apply_one(rule, all_channels)?;
+    pub fn apply_rule(
+        &mut self,
+        table: &CommandTable,
+        rule: &[u8],
+        all_channels: bool,
+    ) -> Result<(), RuleError> {
+        self.apply_one(table, rule, all_channels)?;
         let mut selectors = std::iter::once(&self.root).chain(&self.more);
         self.unrestricted = selectors.any(Selector::is_unrestricted);
         Ok(())
     }
 
-    fn apply_one(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
+    fn apply_one(
+        &mut self,
+        table: &CommandTable,
+        rule: &[u8],
+        all_channels: bool,
+    ) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"on" => self.enabled = true,
             b"off" => self.enabled = false,
@@ -88,12 +95,12 @@ impl User {
                 *self = User::new(&self.name, all_channels);
                 self.sanitize = Some(true);
             }
-            _ => return self.apply_marked(rule),
+            _ => return self.apply_marked(table, rule),
         }
         Ok(())
     }
 
-    fn apply_marked(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    fn apply_marked(&mut self, table: &CommandTable, rule: &[u8]) -> Result<(), RuleError> {
         match rule {
             [b'>', password @ ..] => self.add_hash(hash(password)),
             [b'#', hash @ ..] => self.add_hash(checked_hash(hash)?),
@@ -107,11 +114,11 @@ impl User {
                     if rule.ends_with(b")") {
                         return Err(RuleError::Syntax);
                     }
-                    selector.apply(rule)?;
+                    selector.apply_rule(table, rule)?;
                 }
                 self.more.push(selector);
             }
-            _ => self.root.apply(rule)?,
+            _ => self.root.apply_rule(table, rule)?,
         }
         Ok(())
     }
@@ -209,20 +216,6 @@ impl User {
         }
         line
     }
-}
-
-/// The hash of a password, in hexadecimal.
-pub fn hash(password: &[u8]) -> String {
-    hex(digest(&SHA256, password).as_ref())
-}
-
-/// Bytes in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        text.push_str(&format!("{byte:02x}"));
-    }
-    text
 }
 
 fn checked_hash(text: &[u8]) -> Result<String, RuleError> {

@@ -14,8 +14,8 @@ use mio::{Interest, Token};
 use crate::config::{Config, Name};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
-use crate::server::LISTENERS;
-use crate::server::accept::{ListenError, Wanted, wanted};
+use crate::net::listen::{Endpoint, ListenError, endpoints};
+use crate::net::tokens::LISTENERS;
 
 /// True while a CONFIG SET that opens sockets must wait for the host names in `bind`. The present
 /// ones are needed too, in case it fails.
@@ -44,13 +44,13 @@ pub fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> 
         Poll::Ready(answer) => answer,
         Poll::Pending => Err("the name is still being looked up; try again".to_owned()),
     };
-    let wanted = wanted(config, &resolve)?;
-    let is_open = |core: &Core, one: &Wanted| {
+    let wanted = endpoints(config, &resolve)?;
+    let is_open = |core: &Core, one: &Endpoint| {
         core.listeners
             .iter()
             .any(|(open, secured)| *secured == one.secured && address_of(open) == Some(one.address))
     };
-    let missing: Vec<&Wanted> = wanted.iter().filter(|one| !is_open(core, one)).collect();
+    let missing: Vec<&Endpoint> = wanted.iter().filter(|one| !is_open(core, one)).collect();
     let is_unwanted = |listener: &TcpListener, secured: bool| {
         let address = address_of(listener);
         !wanted.iter().any(|one| one.secured == secured && Some(one.address) == address)
@@ -67,7 +67,7 @@ pub fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> 
     unwanted.retain_mut(|(listener, secured)| {
         let goes = in_the_way(listener);
         if goes && let Some(address) = address_of(listener) {
-            closed.push(Wanted { address, optional: true, secured: *secured });
+            closed.push(Endpoint { address, optional: true, secured: *secured });
             forget(core, listener);
         }
         !goes
@@ -103,7 +103,7 @@ fn forget(core: &Core, listener: &mut TcpListener) {
 fn open_all<'a>(
     core: &mut Core,
     config: &Config,
-    missing: impl Iterator<Item = &'a Wanted>,
+    missing: impl Iterator<Item = &'a Endpoint>,
 ) -> Result<(), ListenError> {
     let opened: Result<Vec<_>, _> = missing.map(|one| one.open(config)).collect();
     for (listener, secured) in opened?.into_iter().flatten() {

@@ -6,11 +6,10 @@
 
 use holdfast_wire::resp::request::push_quoted;
 
-use super::ClientId;
+use super::{ClientId, output_limit};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::stats::latency;
-use crate::server::socket;
 
 /// Where a line says that a command came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +60,7 @@ impl Core {
         line.push_str("\r\n");
         for id in self.monitors.clone() {
             self.push(id, line.as_bytes());
-            socket::check_output_size(self, id);
+            output_limit::check_output_size(self, id);
         }
     }
 

@@ -19,7 +19,7 @@ use holdfast_store::heap;
 use holdfast_wire::resp::reply::LargeValue;
 use holdfast_wire::resp::shared::Shared;
 
-use crate::commands::AnswerToken;
+use crate::messages::reply::AnswerToken;
 
 /// Buffers of one `writev`.
 const SLICES_MAX: usize = 64;

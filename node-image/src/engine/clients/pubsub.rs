@@ -21,10 +21,9 @@ use holdfast_store::heap;
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 use holdfast_wire::slot::{Slot, key_slot};
 
-use super::ClientId;
+use super::{ClientId, output_limit};
 use crate::engine::core::Core;
 use crate::messages::pubsub::Bags;
-use crate::server::socket;
 
 type Listeners = BTreeSet<ClientId>;
 
@@ -308,7 +307,7 @@ impl Core {
         for id in listeners {
             if let Some(protocol) = self.clients.get(*id).map(|client| client.protocol) {
                 self.push(*id, encoded.bytes(protocol));
-                socket::check_output_size(self, *id);
+                output_limit::check_output_size(self, *id);
             }
         }
         listeners.len()

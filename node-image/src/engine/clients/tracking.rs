@@ -412,6 +412,11 @@ pub fn forget_caching(core: &mut crate::engine::core::Core, id: clients::ClientI
     }
 }
 
+/// Whom CLIENT LIST and others name as the one that is told: -1 without tracking, 0 the client.
+pub(crate) fn redirection(tracking: Option<&Tracking>) -> i64 {
+    tracking.map_or(-1, |tracking| tracking.redirect.map_or(0, |serial| serial as i64))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

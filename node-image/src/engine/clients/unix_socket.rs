@@ -14,7 +14,7 @@ use mio::{Interest, Token};
 use crate::config::{Config, Name};
 use crate::disk::path_in_dir;
 use crate::engine::core::Core;
-use crate::server::LISTENERS;
+use crate::net::tokens::LISTENERS;
 
 /// Where clients come in, and the file that stands for it.
 #[derive(Debug)]

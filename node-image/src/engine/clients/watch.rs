@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::{ClientId, Clients};
+use crate::engine::core::Core;
 
 /// The clients that watch one key. Most keys have one, which needs no allocation.
 #[derive(Debug)]
@@ -78,6 +79,22 @@ impl Watched {
         let tables = self.keys.iter().filter(|(of, _)| db.is_none_or(|db| db == **of));
         tables.flat_map(|(db, keys)| keys.keys().map(|key| (*db, key.to_vec()))).collect()
     }
+}
+
+/// Forgets the transaction and what it watches.
+pub fn discard(core: &mut Core, id: ClientId) {
+    if let Some(client) = core.clients.get_mut(id) {
+        client.multi = None;
+    }
+    unwatch(core, id);
+}
+
+/// Forgets what a client watches.
+pub fn unwatch(core: &mut Core, id: ClientId) {
+    let Some(client) = core.clients.get_mut(id) else { return };
+    client.watch_failed = false;
+    let watching = std::mem::take(&mut client.watching);
+    core.watched.remove(id, &watching);
 }
 
 #[cfg(test)]

@@ -7,10 +7,11 @@ use holdfast_wire::slot::SlotSet;
 
 use super::Core;
 use crate::base::effect_log::EntryKind;
-use crate::commands::{CommandError, Origin};
 use crate::engine::clients::ClientId;
 use crate::engine::dispatch;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::persistence::held_output;
+use crate::messages::reply::CommandError;
 
 impl Core {
     /// The log begins anew at this offset, with other data: a full sync has come.

@@ -22,7 +22,7 @@ pub(crate) fn with_disk(to_disk: Outbox<ToDisk>) -> Core {
     let log = crate::config::logging::start(&config).unwrap();
     let boot_id = holdfast_wire::id::BootId([0; 16]);
     let poll = mio::Poll::new().unwrap();
-    Core::new(Parts {
+    let parts = Parts {
         shared: Arc::new(Shared::new(config, boot_id, String::new(), 0, log)),
         store: Store::new(StoreConfig { databases: 1, cluster: false, seed: HashSeed([0; 16]) }),
         to_bus: mailbox(None).0,
@@ -30,7 +30,8 @@ pub(crate) fn with_disk(to_disk: Outbox<ToDisk>) -> Core {
         to_core: mailbox(None).0,
         registry: poll.registry().try_clone().unwrap(),
         now_ms: NOW_MS,
-    })
+    };
+    Core::with_commands(parts, crate::commands::table::get())
 }
 
 /// Sets a directive.

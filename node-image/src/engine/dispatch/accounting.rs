@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::Call;
+use super::context::Origin;
 use super::spec::Flags;
-use crate::commands::Origin;
 use crate::engine::core::Core;
 use crate::engine::stats::command_log::{Large, request_bytes};
 use crate::engine::stats::latency;

@@ -6,9 +6,9 @@ use holdfast_cluster::{Access, Presence, Route};
 use holdfast_wire::resp::Protocol;
 use holdfast_wire::slot::{Slot, key_slot};
 
+use super::command_table::CommandTable;
 use super::spec::{Command, Flags, KeyUse};
-use super::{backpressure, keys, script_flags};
-use crate::commands::{CommandError, table};
+use super::{backpressure, command_table, keys, script_flags};
 use crate::engine::clients::pause::Stops;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
@@ -16,6 +16,7 @@ use crate::engine::keyspace::eviction;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::replication::{self, failover};
 use crate::engine::{acl, persistence};
+use crate::messages::reply::CommandError;
 
 /// The verdict.
 pub(super) enum Admitted {
@@ -45,11 +46,14 @@ pub(super) enum Admitted {
 }
 
 /// The table entry of a request: command or subcommand, with the right number of arguments.
-pub(super) fn find(args: &[&[u8]]) -> Result<&'static Command, CommandError> {
+pub(super) fn find(
+    commands: &CommandTable,
+    args: &[&[u8]],
+) -> Result<&'static Command, CommandError> {
     let name = args.first().copied().unwrap_or_default();
-    let Some(mut command) = table::find(name) else { return Err(unknown(args)) };
+    let Some(mut command) = commands.find(name) else { return Err(unknown(args)) };
     if let (false, Some(sub)) = (command.subcommands.is_empty(), args.get(1)) {
-        match table::find_subcommand(command, sub) {
+        match command_table::find_subcommand(command, sub) {
             Some(sub) => command = sub,
             // DEBUG refuses what it does not know itself, to those who may use it at all.
             None if command.arity_fits(args.len()) && command.name != "debug" => {
@@ -63,7 +67,7 @@ pub(super) fn find(args: &[&[u8]]) -> Result<&'static Command, CommandError> {
         }
     }
     if !command.arity_fits(args.len()) {
-        let name = match table::full_name(command) {
+        let name = match command_table::full_name(command) {
             ("", name) => name.to_owned(),
             (container, name) => format!("{container}|{name}"),
         };
@@ -109,7 +113,7 @@ pub(super) fn unknown(args: &[&[u8]]) -> CommandError {
 
 /// Commands that run at once although a transaction is being put together.
 pub(super) fn ends_queueing(command: &Command) -> bool {
-    let (container, name) = table::full_name(command);
+    let (container, name) = command_table::full_name(command);
     container.is_empty()
         && matches!(name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
@@ -131,7 +135,7 @@ pub(crate) fn is_admitted(core: &Core, client: &Client) -> bool {
 }
 
 pub(super) fn admit(core: &mut Core, id: ClientId, args: &[&[u8]], asking: bool) -> Admitted {
-    let found = find(args);
+    let found = find(core.commands, args);
     if let Some(client) = core.clients.get_mut(id) {
         client.last_command = found.as_ref().ok().copied();
     }
@@ -140,7 +144,7 @@ pub(super) fn admit(core: &mut Core, id: ClientId, args: &[&[u8]], asking: bool)
         Err(error) => {
             let name = args.first().copied().unwrap_or_default();
             end_if_browser(core, id, name);
-            return Admitted::Refused { command: table::find(name), error };
+            return Admitted::Refused { command: core.commands.find(name), error };
         }
     };
     let refused = |error: CommandError| Admitted::Refused { command: Some(command), error };
@@ -149,7 +153,7 @@ pub(super) fn admit(core: &mut Core, id: ClientId, args: &[&[u8]], asking: bool)
     if !is_admitted(core, client) && !command.flags.has(Flags::NO_AUTH) {
         return refused(CommandError::new("NOAUTH Authentication required."));
     }
-    let is_exec = table::full_name(command) == ("", "exec");
+    let is_exec = command_table::full_name(command) == ("", "exec");
     let in_multi = client.multi.is_some();
     let flags = script_flags::flags(core, command, args);
     // What holds for EXEC is what holds for the commands that it runs.
@@ -197,7 +201,7 @@ pub(super) fn admit(core: &mut Core, id: ClientId, args: &[&[u8]], asking: bool)
 /// CLIENT UNPAUSE must come through the pause that it ends; and replicas must go on
 /// acknowledging, or the pause would never see them in step.
 fn comes_through_pauses(core: &Core, id: ClientId, command: &Command) -> bool {
-    match table::full_name(command) {
+    match command_table::full_name(command) {
         ("client", _) => true,
         ("", "replconf") => core.clients.get(id).is_some_and(|c| c.kind == ClientKind::Replica),
         _ => false,
@@ -214,7 +218,7 @@ fn refuse_in_subscriber_mode(
     if !core.clients.get(id).is_some_and(listens) {
         return Ok(());
     }
-    let (container, name) = table::full_name(command);
+    let (container, name) = command_table::full_name(command);
     let allowed = (command.flags.has(Flags::PUBSUB) && name.ends_with("subscribe"))
         || matches!(name, "ping" | "quit" | "reset");
     if container.is_empty() && allowed {
@@ -293,7 +297,7 @@ fn route(
     asking: bool,
     some_have: Flags,
 ) -> Result<Option<Slot>, CommandError> {
-    let is_exec = table::full_name(command) == ("", "exec");
+    let is_exec = command_table::full_name(command) == ("", "exec");
     let Some(client) = core.clients.get(id) else { return Ok(None) };
     if !core.is_cluster() {
         return redirect(core, client, some_have).map_or(Ok(None), Err);

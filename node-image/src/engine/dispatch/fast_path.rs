@@ -19,9 +19,9 @@ use holdfast_store::store::LOOK_AHEAD_MAX;
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 use holdfast_wire::slot::{Slot, key_slot};
 
+use super::context::{Ctx, Origin, Outcome};
 use super::spec::{Command, Flags};
 use super::{Call, backpressure, checks, finish, keys, settle};
-use crate::commands::{Ctx, Origin, Outcome, table};
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId, ClientKind, ReplyMode};
 use crate::engine::core::Core;
@@ -113,7 +113,7 @@ impl Lane {
         args: &[&[u8]],
         reply: &mut ReplyBuf,
     ) -> Passed {
-        let Some(command) = args.first().and_then(|name| table::find(name)) else {
+        let Some(command) = args.first().and_then(|name| core.commands.find(name)) else {
             self.leave(core, id);
             return Passed::No;
         };

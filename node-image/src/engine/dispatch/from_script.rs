@@ -8,13 +8,14 @@ use holdfast_cluster::{Access, Door, Presence, Route};
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{Slot, key_slot};
 
+use super::context::{Origin, Outcome};
 use super::spec::{Command, Flags};
 use super::{Call, keys, run, write_timeout_reply};
-use crate::commands::{CommandError, Origin, Outcome, table};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::{acl, persistence, replication};
+use crate::messages::reply::CommandError;
 
 /// What holds for the commands of one run of a script, and what they have come to so far.
 #[derive(Debug, Clone)]
@@ -53,17 +54,8 @@ const BEING_HANDED_OVER: CommandError =
 const CROSS_SLOTS: CommandError =
     CommandError::new("ERR Script attempted to access keys that do not hash to the same slot");
 
-/// The command or subcommand that a request names, whatever its arguments.
-pub fn named(args: &[&[u8]]) -> Option<&'static Command> {
-    let command = table::find(args.first()?)?;
-    match (command.subcommands.is_empty(), args.get(1)) {
-        (false, Some(sub)) => table::find_subcommand(command, sub),
-        _ => Some(command),
-    }
-}
-
-fn find(args: &[&[u8]]) -> Result<&'static Command, CommandError> {
-    let command = named(args).ok_or(UNKNOWN)?;
+fn find(core: &Core, args: &[&[u8]]) -> Result<&'static Command, CommandError> {
+    let command = core.commands.find_request(args).ok_or(UNKNOWN)?;
     if command.arity_fits(args.len()) { Ok(command) } else { Err(ARITY) }
 }
 
@@ -78,7 +70,7 @@ pub fn call(
     let translated = core.config.renamed.translated(args).map_err(|_| UNKNOWN)?;
     let args = translated.as_deref().unwrap_or(args);
     let result = call_found(core, rules, args, reply);
-    if let (Err(_), Some(command)) = (&result, named(args)) {
+    if let (Err(_), Some(command)) = (&result, core.commands.find_request(args)) {
         core.observed.of(command).rejected += 1;
     }
     result
@@ -90,7 +82,7 @@ fn call_found(
     args: &[&[u8]],
     reply: &mut ReplyBuf,
 ) -> Result<(), CommandError> {
-    let command = find(args)?;
+    let command = find(core, args)?;
     if command.flags.has(Flags::NOSCRIPT) && !core.scripts.runs_denied_commands {
         return Err(NOT_FROM_SCRIPT);
     }

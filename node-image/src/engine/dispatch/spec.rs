@@ -3,7 +3,8 @@
 //! Everything that is said about a command is said here once; COMMAND, routing, transactions and
 //! the documentation read it. Not known here: what the command does.
 
-use crate::commands::{Execute, table};
+use super::command_table;
+use super::context::Execute;
 
 /// Facts about a command, as COMMAND INFO lists them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -382,7 +383,7 @@ pub struct Command {
     /// Time it takes, as documented.
     pub complexity: &'static str,
     /// Its code. A container's runs when no subcommand matched and is normally
-    /// [`crate::commands::table::unknown_subcommand`].
+    /// [`crate::engine::dispatch::command_table::unknown_subcommand`].
     pub handler: Execute,
     /// Subcommands, when this is a container.
     pub subcommands: &'static [Command],
@@ -410,7 +411,7 @@ impl Command {
         summary: "",
         group: Group::Generic,
         complexity: "O(1)",
-        handler: table::unknown_subcommand,
+        handler: command_table::unknown_subcommand,
         subcommands: &[],
         is_plain: false,
         counts_lookups: true,

@@ -7,9 +7,9 @@ use holdfast_wire::resp::request::{Ahead, Limits, Parser, Step};
 
 use super::input::with_args;
 use super::prefetch;
-use crate::commands::CommandError;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::messages::reply::CommandError;
 
 /// Bytes of a stream, and how far they are done with.
 pub(crate) struct Stream<'a> {

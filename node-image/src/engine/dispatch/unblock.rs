@@ -10,12 +10,13 @@ use holdfast_store::Value;
 use holdfast_wire::resp::{Mark, ReplyBuf};
 use holdfast_wire::slot::key_slot;
 
+use super::context::{Origin, Outcome};
 use super::{Call, close_reply, open_reply, run, write_timeout_reply};
-use crate::commands::{CommandError, Origin, Outcome};
 use crate::engine::acl;
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::Lane;
 use crate::engine::core::Core;
+use crate::messages::reply::CommandError;
 
 /// A client that loops (its own push wakes a client whose command wakes another one ...) ends by
 /// itself, since each woken command takes an element away; this only bounds defects.

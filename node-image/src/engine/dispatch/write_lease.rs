@@ -16,55 +16,10 @@
 //!
 //! Not known here: who grants it (`cluster/src/lease.rs`).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-
-use holdfast_cluster::{Lease, Millis};
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
-
-/// What the bus thread shows.
-#[derive(Debug)]
-pub struct Leave {
-    until_ms: AtomicU64,
-    held_at_end: AtomicBool,
-}
-
-impl Default for Leave {
-    fn default() -> Self {
-        Leave { until_ms: AtomicU64::new(u64::MAX), held_at_end: AtomicBool::new(false) }
-    }
-}
-
-impl Leave {
-    /// Shows what the cluster value said. What the core must be told, if anything: whether leave is
-    /// needed at all, when that is new, or when leave that was missing before `now` is there.
-    pub(crate) fn show(&self, lease: Lease, now: Millis) -> Option<bool> {
-        let until_ms = match lease {
-            Lease::Off => u64::MAX,
-            Lease::Until(moment) => moment.0,
-        };
-        let is_needed = until_ms != u64::MAX;
-        let before = self.until_ms.swap(until_ms, Relaxed);
-        let is_news = is_needed != (before != u64::MAX);
-        let comes = before <= now.0 && lease.allows(now);
-        (is_news || comes).then_some(is_needed)
-    }
-
-    /// Another node serves instead of this one, or is about to: nothing more is acknowledged.
-    pub(crate) fn end(&self, now: Millis) {
-        let before = self.until_ms.load(Relaxed);
-        if before != u64::MAX {
-            self.held_at_end.store(now.0 < before, Relaxed);
-            self.until_ms.store(0, Relaxed);
-        }
-    }
-
-    /// True when this node may acknowledge writes at that moment.
-    pub(crate) fn allows(&self, now_ms: u64) -> bool {
-        now_ms < self.until_ms.load(Relaxed)
-    }
-}
 
 /// What the core keeps about it.
 #[derive(Debug, Default)]
@@ -156,13 +111,15 @@ mod tests {
 
     use super::*;
     use crate::base::effect_log::EntryKind;
-    use crate::cluster_bus::FromBus;
     use crate::engine::cluster::on_message;
     use crate::engine::core::tests::{connect, core};
+    use crate::messages::bus::FromBus;
+    use crate::messages::shared::lease::WriteLease;
+    use holdfast_cluster::{Lease, Millis};
 
     #[test]
     fn the_core_looks_at_once_when_leave_comes_and_not_when_it_is_renewed() {
-        let leave = Leave::default();
+        let leave = WriteLease::default();
         assert_eq!(leave.show(Lease::Until(Millis(0)), Millis(100)), Some(true), "it is needed");
         assert!(!leave.allows(100));
         assert_eq!(leave.show(Lease::Until(Millis(500)), Millis(110)), Some(true), "it comes");

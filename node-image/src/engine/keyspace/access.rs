@@ -15,8 +15,9 @@ use holdfast_store::{ExpiryRule, Limits, StringValue, Value};
 use holdfast_wire::resp::ReplyBuf;
 
 use super::notify::EventClass;
-use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::core::Core;
+use crate::engine::dispatch::context::{Ctx, Outcome};
+use crate::messages::reply::CommandError;
 
 /// How a handler ends.
 pub(crate) type Ended = Result<Outcome, CommandError>;

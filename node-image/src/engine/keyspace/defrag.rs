@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use holdfast_store::store::Defrag;
 
 use super::memory::kernel_bytes;
-use crate::base::allocator;
-use crate::config::Name;
+use crate::config::{Name, allocator};
 use crate::engine::core::Core;
 
 /// The work of one turn.

@@ -17,11 +17,11 @@ use holdfast_store::Victim;
 
 use super::memory::resident;
 use super::notify::EventClass;
+use crate::base::latency_event::Event;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::migration::lost_slots;
 use crate::engine::persistence::snapshot;
-use crate::engine::stats::latency::Event;
 
 /// Pieces that are freed, or keys that go, between two looks at the clock.
 const STEPS: usize = 16;

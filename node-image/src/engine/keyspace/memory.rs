@@ -22,6 +22,7 @@ use std::time::Duration;
 use holdfast_store::{EvictBy, Eviction};
 
 use super::defrag::Defragmentation;
+use crate::base::buffer_budget::allowance;
 use crate::config::{Config, Name};
 use crate::engine::clients::{ClientKind, memory, output};
 use crate::engine::core::Core;
@@ -29,15 +30,6 @@ use crate::engine::replication::receive::memory_limit;
 
 /// Buffers of the event loop.
 const LOOP_BYTES: usize = 64 * 1024 + 1024 * 16;
-
-/// The least that [`allowance`] grants.
-const ALLOWANCE_BYTES_MIN: usize = 1 << 20;
-
-/// The size of a buffer that does not count against `maxmemory`: a 32nd of the node's budget, and
-/// at most `bytes_max`, which is also what a node without a budget (0) gets.
-pub(crate) fn allowance(budget: usize, bytes_max: usize) -> usize {
-    if budget == 0 { bytes_max } else { (budget / 32).max(ALLOWANCE_BYTES_MIN).min(bytes_max) }
-}
 
 /// What a core remembers about its memory between two commands.
 #[derive(Debug)]

@@ -27,11 +27,12 @@ use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::SlotSet;
 
 use crate::base::effect_log::EntryKind;
-use crate::cluster_bus::{Asker, ToBus};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::replication::feed::{Replica, Stage};
 use crate::engine::replication::members;
+use crate::messages::bus::{Asker, ToBus};
+use crate::messages::migration::ReplicaAcks;
 
 /// How often it is said again.
 const AGAIN_MS: i64 = 1000;
@@ -92,21 +93,10 @@ pub(super) fn tell(core: &mut Core) {
     core.migrations.told = Told { slots: strays, promises, said_ms: now_ms, until, to };
 }
 
-/// Who has heard that slots may be claimed by another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Heard {
-    /// Every replica that could take this node's place.
-    ByAll,
-    /// One of them is just getting a copy, and hears it then.
-    BySomeSoon,
-    /// One of them is alive and does not follow this node: this one, if it is known which.
-    NotByAll(Option<NodeId>),
-}
-
 /// Whether the replicas know that these slots may be claimed. One that is alive and does not get
 /// the stream may have a copy that is young enough for an election; one that the majority has
 /// marked as failed is not waited for.
-pub(super) fn heard(core: &Core, slots: &SlotSet) -> Heard {
+pub(super) fn heard(core: &Core, slots: &SlotSet) -> ReplicaAcks {
     let (told, feed) = (&core.migrations.told, &core.replication.feed);
     let promised = told.promises.values().fold(SlotSet::new(), |all, one| all.union(&one.slots));
     let has_heard = |one: &Replica| told.to.contains(&one.client) && one.acked >= told.until;
@@ -118,11 +108,11 @@ pub(super) fn heard(core: &Core, slots: &SlotSet) -> Heard {
         |id| feed.online().filter(is_done).any(|one| members::node_of(core, one) == Some(id));
     let missing = follows.map(|node| node.id).find(|id| !knows(*id));
     if slots.is_subset(&promised) && missing.is_none() {
-        Heard::ByAll
+        ReplicaAcks::ByAll
     } else if members::connected(core).any(|one| one.stage != Stage::Online) {
-        Heard::BySomeSoon
+        ReplicaAcks::BySomeSoon
     } else {
-        Heard::NotByAll(missing)
+        ReplicaAcks::NotByAll(missing)
     }
 }
 

@@ -20,8 +20,9 @@
 //! (`handover`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, mpsc::Sender};
+use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use holdfast_store::{CutEntry, CutFilter, CutId, CutProgress, Limits};
@@ -29,15 +30,15 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::base::effect_log::{EffectLog, EntryKind, Mark};
-use crate::cluster_bus::migration::functions::Libraries;
-use crate::disk::encoder::Entry;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
 use crate::engine::time_budget::Pace;
-use crate::messages::flow_control::Flow;
+use crate::messages::disk::SnapshotEntry;
+use crate::messages::migration::flow_control::Flow;
+use crate::messages::migration::{ExportChunk, Libraries};
 
 /// Above so many bytes of keys on their way the cut rests.
 const WALK_BYTES_MAX: usize = 1 << 20;
@@ -52,36 +53,16 @@ const STEPS: usize = 32;
 /// What the walk takes of a turn in which nobody waits for a reply.
 const WALK_IDLE: Duration = Duration::from_micros(100);
 
-/// What the job's thread gets, in the order in which the target must have it.
-#[derive(Debug)]
-pub enum Piece {
-    /// Keys with their values.
-    Keys(Vec<Entry>, usize),
-    /// Small keys that commands have read. They come as often as clients like, and so count as
-    /// changes: as keys they could keep the walk at rest for ever.
-    Read(Vec<Entry>, usize),
-    /// Effects of the log, as requests.
-    Effects(usize, Vec<u8>),
-    /// The source's function libraries, at the start and whenever they change.
-    Libraries(Libraries),
-    /// Every key of the cut has been sent.
-    Walked,
-    /// The slots are closed: no effect follows.
-    Last,
-    /// What was sent is worth nothing any more.
-    Spoilt(&'static str),
-}
-
 /// Slots on their way out.
 #[derive(Debug)]
 struct Export {
     slots: SlotSet,
     /// None once all keys of the cut have been sent.
     cut: Option<CutId>,
-    feed: Sender<Piece>,
+    feed: Sender<ExportChunk>,
     flow: Arc<Flow>,
     /// What commands of this turn read before it was sent.
-    read: Vec<Entry>,
+    read: Vec<SnapshotEntry>,
     /// Large keys that went ahead of the walk in that way, by database: once is enough.
     gone_ahead: BTreeSet<(usize, Vec<u8>)>,
     /// Offset up to which effects have been looked at.
@@ -228,8 +209,13 @@ pub(super) fn before_run(core: &mut Core, db: usize, command: &Command, args: &[
             let Some(one) = super::keys::pack(core, db, key) else { continue };
             let expires_at_ms = (one.ttl_ms > 0).then(|| core.now_ms as u64 + one.ttl_ms);
             let (db_of_entry, usage) = (db as u32, None);
-            let entry =
-                Entry { db: db_of_entry, key: one.key, value: one.value, expires_at_ms, usage };
+            let entry = SnapshotEntry {
+                db: db_of_entry,
+                key: one.key,
+                value: one.value,
+                expires_at_ms,
+                usage,
+            };
             if let Some(export) = core.migrations.exports.running.get_mut(&job)
                 && (!is_large(&entry) || export.gone_ahead.insert((db, key.to_vec())))
             {
@@ -245,7 +231,7 @@ pub(super) fn begin(
     core: &mut Core,
     job: u64,
     slots: SlotSet,
-    feed: Sender<Piece>,
+    feed: Sender<ExportChunk>,
     flow: Arc<Flow>,
 ) -> Result<(u64, Limits), String> {
     if core.replication.is_replica() {
@@ -284,7 +270,7 @@ pub(super) fn close(core: &mut Core, job: u64) {
     follow(core, job);
     if let Some(export) = core.migrations.exports.running.get_mut(&job) {
         export.is_closed = true;
-        let _ = export.feed.send(Piece::Last);
+        let _ = export.feed.send(ExportChunk::Last);
     }
 }
 
@@ -315,7 +301,7 @@ pub(super) fn forget_all(core: &mut Core) {
 
 fn spoil(core: &mut Core, job: u64, reason: &'static str) {
     if let Some(export) = core.migrations.exports.running.get_mut(&job) {
-        let _ = export.feed.send(Piece::Spoilt(reason));
+        let _ = export.feed.send(ExportChunk::Spoilt(reason));
         // A job that has closed the slots has said so to the target, and opens them itself.
         if !export.is_closed {
             end(core, job);
@@ -356,8 +342,8 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     }
 }
 
-fn entry_of(entry: CutEntry<'_>) -> Entry {
-    Entry {
+fn entry_of(entry: CutEntry<'_>) -> SnapshotEntry {
+    SnapshotEntry {
         db: entry.db as u32,
         key: entry.key.to_vec(),
         value: entry.value.clone(),
@@ -366,25 +352,25 @@ fn entry_of(entry: CutEntry<'_>) -> Entry {
     }
 }
 
-fn is_large(entry: &Entry) -> bool {
+fn is_large(entry: &SnapshotEntry) -> bool {
     entry.value.heap_bytes() > LARGE_BYTES
 }
 
-fn weight(entries: &[Entry]) -> usize {
+fn weight(entries: &[SnapshotEntry]) -> usize {
     entries.iter().map(|one| one.key.len() + one.value.heap_bytes() + ENTRY_BYTES).sum()
 }
 
 /// Sends what was changed since the last look: old values first, then the effects.
 fn follow(core: &mut Core, job: u64) {
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return };
-    if export.libraries.refresh(&core.functions) {
-        let _ = export.feed.send(Piece::Libraries(export.libraries.clone()));
+    if core.functions.refresh_copy(&mut export.libraries) {
+        let _ = export.feed.send(ExportChunk::Libraries(export.libraries.clone()));
     }
     let (mut entries, small): (Vec<_>, Vec<_>) = export.read.drain(..).partition(is_large);
     if !small.is_empty() {
         let bytes = weight(&small);
         export.flow.add(0, bytes);
-        let _ = export.feed.send(Piece::Read(small, bytes));
+        let _ = export.feed.send(ExportChunk::Read(small, bytes));
     }
     let mut is_whole = true;
     if let Some(cut) = export.cut {
@@ -393,7 +379,7 @@ fn follow(core: &mut Core, job: u64) {
     if !entries.is_empty() {
         let bytes = weight(&entries);
         export.flow.add(bytes, 0);
-        let _ = export.feed.send(Piece::Keys(entries, bytes));
+        let _ = export.feed.send(ExportChunk::Keys(entries, bytes));
     }
     let mut effects: Vec<(usize, Vec<u8>)> = Vec::new();
     for mark in core.log.turn() {
@@ -416,7 +402,7 @@ fn follow(core: &mut Core, job: u64) {
     export.seen = core.log.end();
     for (db, bytes) in effects {
         export.flow.add(0, bytes.len());
-        let _ = export.feed.send(Piece::Effects(db, bytes));
+        let _ = export.feed.send(ExportChunk::Effects(db, bytes));
     }
     if !is_whole {
         spoil(core, job, "all keys were flushed or exchanged");
@@ -454,11 +440,11 @@ fn walk(core: &mut Core, job: u64) -> bool {
     export.allowance.spend(bytes);
     if !entries.is_empty() {
         export.flow.add(bytes, 0);
-        let _ = export.feed.send(Piece::Keys(entries, bytes));
+        let _ = export.feed.send(ExportChunk::Keys(entries, bytes));
     }
     if progress == CutProgress::Done {
         export.cut = None;
-        let _ = export.feed.send(Piece::Walked);
+        let _ = export.feed.send(ExportChunk::Walked);
     }
     progress == CutProgress::Running
 }

@@ -34,16 +34,17 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::request::Parser;
 use holdfast_wire::slot::SlotSet;
 
-use super::{announcements, held_at, lost_slots};
-use crate::cluster_bus::migration::jobs::{Job, JobState};
+use super::{announcements, lost_slots};
 use crate::cluster_bus::migration::stream::{GENTLY, Place, RESUME_FOR};
-use crate::cluster_bus::{Asker, ToBus};
-use crate::commands::{AnswerToken, CommandError};
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch::Stream;
 use crate::engine::persistence;
 use crate::engine::time_budget::has_few_processors;
+use crate::messages::bus::{Asker, ToBus};
+use crate::messages::migration::progress::{Job, JobState};
+use crate::messages::reply::{AnswerToken, CommandError};
+use crate::messages::shared::migration_held_at;
 
 /// A source that says nothing for so long is gone; it speaks at least once a second.
 const SILENCE_MS: i64 = 10_000;
@@ -272,7 +273,7 @@ pub(super) fn on_turn(core: &mut Core) {
     }
     note_clients(core);
     let released = core.log.released();
-    if persistence::owes_base(core) || held_at(&core.shared) == 3 {
+    if persistence::owes_base(core) || migration_held_at(&core.shared) == 3 {
         return;
     }
     for import in &mut core.migrations.imports.0 {
@@ -281,7 +282,7 @@ pub(super) fn on_turn(core: &mut Core) {
             continue;
         }
         let (slots, from) = (import.slots.clone(), import.source);
-        if held_at(&core.shared) == 4 {
+        if migration_held_at(&core.shared) == 4 {
             core.to_bus.send(ToBus::RestDisk(SLOW_DISK));
         }
         core.to_bus.send(ToBus::Command {

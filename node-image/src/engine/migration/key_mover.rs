@@ -11,14 +11,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_wire::resp::Value;
-use holdfast_wire::resp::request::encode_into;
-
-use super::{Kept, KeyOrder, Packed};
-use crate::cluster_bus::FromBus;
-use crate::commands::AnswerToken;
+use crate::messages::bus::FromBus;
+use crate::messages::migration::{IdleConnection, KeyRequest};
+use crate::messages::reply::AnswerToken;
 use crate::messages::{Outbox, ToCore};
-use crate::net::peer::{Credentials, Peer, PeerError};
+use crate::net::peer::{Credentials, Peer, PeerError, Target};
+use crate::net::restore::{PackedKey, restore};
 use crate::net::tls::Contexts;
 
 /// Threads at the same time.
@@ -26,9 +24,6 @@ const RUNNING_MAX: usize = 64;
 
 /// How long an unused connection is kept.
 const KEPT_FOR: Duration = Duration::from_secs(10);
-
-/// Where keys go: host, port and credentials.
-pub(crate) type Target = (String, u16, Credentials);
 
 /// What one MIGRATE moves, and how.
 #[derive(Debug)]
@@ -38,7 +33,7 @@ pub(crate) struct Freight {
     /// Number of the lock on the keys.
     pub lock: u64,
     /// The keys.
-    pub keys: Vec<Packed>,
+    pub keys: Vec<PackedKey>,
     /// Where to.
     pub(crate) target: Target,
     /// Database there.
@@ -61,7 +56,7 @@ pub(crate) struct Movers {
 }
 
 impl Movers {
-    /// Sends the freight on its way; answered by [`KeyOrder::Delivered`], whatever happens.
+    /// Sends the freight on its way; answered by [`KeyRequest::Delivered`], whatever happens.
     pub(crate) fn send(&mut self, freight: Freight, to_core: Outbox<ToCore>) {
         let (lock, token) = (freight.lock, freight.token);
         let kept = self.kept.remove(&freight.target).map(|(peer, _)| peer);
@@ -75,8 +70,13 @@ impl Movers {
         };
         if let Err(error) = begun {
             let result = Err(format!("ERR failed to begin: {error}"));
-            let order =
-                KeyOrder::Delivered { lock, arrived: Vec::new(), token, result, connection: None };
+            let order = KeyRequest::Delivered {
+                lock,
+                arrived: Vec::new(),
+                token,
+                result,
+                connection: None,
+            };
             to_core.send(ToCore::Bus(FromBus::Keys(order)));
         }
     }
@@ -126,9 +126,9 @@ fn deliver(freight: Freight, kept: Option<Peer>, to_core: &Outbox<ToCore>) {
     if freight.copy {
         arrived.clear();
     }
-    let connection = connection.map(|peer| Kept(freight.target, Box::new(peer)));
+    let connection = connection.map(|peer| IdleConnection(freight.target, Box::new(peer)));
     let (lock, token) = (freight.lock, freight.token);
-    let order = KeyOrder::Delivered { lock, arrived, token, result, connection };
+    let order = KeyRequest::Delivered { lock, arrived, token, result, connection };
     to_core.send(ToCore::Bus(FromBus::Keys(order)));
 }
 
@@ -151,32 +151,4 @@ fn connect(freight: &Freight, kept: Option<Peer>) -> Result<Peer, PeerError> {
     let (host, port, credentials) = &freight.target;
     let contexts = freight.contexts.as_deref();
     Peer::open((host, host), *port, contexts, credentials, freight.timeout)
-}
-
-/// Sends keys in one go and reads an answer for each. `arrived` gets the places of those that the
-/// target has, also when the rest fails; the result is the first refusal.
-pub(crate) fn restore(
-    peer: &mut Peer,
-    keys: &[Packed],
-    replace: bool,
-    arrived: &mut Vec<usize>,
-) -> Result<Option<String>, PeerError> {
-    let mut bytes = Vec::with_capacity(keys.iter().map(|one| one.bytes() + 128).sum());
-    for one in keys {
-        let (ttl, payload) = (one.ttl_ms.to_string(), one.payload());
-        let words: [&[u8]; 5] = [b"RESTORE-ASKING", &one.key, ttl.as_bytes(), &payload, b"REPLACE"];
-        let count = if replace { 5 } else { 4 };
-        encode_into(&mut bytes, words.get(..count).unwrap_or_default());
-    }
-    peer.send(&bytes)?;
-    let mut refusal = None;
-    for place in 0..keys.len() {
-        match peer.answer()? {
-            Value::Error(text) => {
-                refusal.get_or_insert_with(|| String::from_utf8_lossy(&text).into_owned());
-            }
-            _ => arrived.push(place),
-        }
-    }
-    Ok(refusal)
 }

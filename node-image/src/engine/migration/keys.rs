@@ -4,13 +4,15 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{Batch, Kept, Packed};
-use crate::commands::{AnswerToken, CommandError};
+use super::Batch;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
+use crate::messages::migration::IdleConnection;
+use crate::messages::reply::{AnswerToken, CommandError};
+use crate::net::restore::PackedKey;
 
 /// What MIGRATE says of a key that something wrote while it was on its way.
 const CHANGED: &str = "IOERR a key changed while it was on its way; it stays on this node";
@@ -133,11 +135,11 @@ pub(super) fn on_delivered(
     arrived: &[usize],
     token: AnswerToken,
     result: Result<(), String>,
-    connection: Option<Kept>,
+    connection: Option<IdleConnection>,
 ) {
     let changed = finish(core, lock, arrived);
     let result = if changed { result.and(Err(CHANGED.to_owned())) } else { result };
-    if let Some(Kept(target, peer)) = connection {
+    if let Some(IdleConnection(target, peer)) = connection {
         core.migrations.movers.keep(target, *peer);
     }
     core.migrations.movers.ended();
@@ -148,12 +150,12 @@ pub(super) fn on_delivered(
 }
 
 /// A key as it travels; none when there is no such key.
-pub(crate) fn pack(core: &mut Core, db: usize, key: &[u8]) -> Option<Packed> {
+pub(crate) fn pack(core: &mut Core, db: usize, key: &[u8]) -> Option<PackedKey> {
     let (now_ms, limits) = (core.now_ms, core.store.limits());
     let expiry = core.store.expiry_ms(db, key, now_ms)?;
     let ttl_ms = expiry.map_or(0, |at| u64::try_from(at - now_ms).unwrap_or(0).max(1));
     let value = core.store.get_quietly(db, key, now_ms)?.clone();
-    Some(Packed { key: key.to_vec(), ttl_ms, value, limits })
+    Some(PackedKey { key: key.to_vec(), ttl_ms, value, limits })
 }
 
 /// Deletes what arrived and unlocks everything; true when something that arrived has changed
@@ -193,7 +195,7 @@ pub(crate) fn take_named(
     if keys.iter().any(|key| core.migrations.locks.holds(db, key)) {
         return Err(CommandError::new("TRYAGAIN A key is on its way to another node already"));
     }
-    let packed: Vec<Packed> = keys.iter().filter_map(|key| pack(core, db, key)).collect();
+    let packed: Vec<PackedKey> = keys.iter().filter_map(|key| pack(core, db, key)).collect();
     if packed.is_empty() {
         return Ok(None);
     }

@@ -4,55 +4,23 @@
 //! Not known here: what the operator does about them (`docs/adr/0032`).
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
 use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use holdfast_wire::state::{OpenSlots, SlotMark};
 
 use super::lost_slots;
-use crate::cluster_bus::{Asker, ToBus};
-use crate::commands::CommandError;
 use crate::config::Name;
 use crate::engine::core::Core;
-use crate::messages::shared::Shared;
+use crate::messages::bus::{Asker, ToBus};
+use crate::messages::reply::CommandError;
 
 /// Interval between two reports while a slot is open or the routing changes.
 const BUSY_INTERVAL_MS: u64 = 100;
 /// Interval between two reports otherwise.
 const IDLE_INTERVAL_MS: u64 = 1000;
-
-/// The part that all threads share.
-#[derive(Default)]
-pub struct Resharding {
-    report: ArcSwapOption<OpenSlots>,
-    /// When a client last changed a slot or migrated keys, by the steady clock; 0 for never.
-    manual_at_ms: AtomicU64,
-    /// `HOLDFAST MOVEKEYS` is running.
-    pub(crate) is_moving: AtomicBool,
-    /// Why the last one failed.
-    pub(crate) move_error: ArcSwap<String>,
-}
-
-/// A client has changed a slot, or migrates keys of an open one.
-pub(crate) fn note_manual_command(shared: &Shared) {
-    shared.resharding.manual_at_ms.store(shared.clock.now_ms(), Relaxed);
-}
-
-/// The latest report; none until the data is loaded.
-pub(crate) fn state(shared: &Shared) -> Option<OpenSlots> {
-    let resharding = &shared.resharding;
-    let mut report = OpenSlots::clone(&*resharding.report.load_full()?);
-    let manual_at_ms = Some(resharding.manual_at_ms.load(Relaxed)).filter(|at_ms| *at_ms > 0);
-    report.manual_idle_ms = manual_at_ms.map(|at_ms| shared.clock.now_ms().saturating_sub(at_ms));
-    if !report.migrating.is_empty() {
-        report.move_error.clone_from(&resharding.move_error.load());
-    }
-    Some(report)
-}
 
 /// What the core remembers of its last report.
 #[derive(Default)]
@@ -113,7 +81,7 @@ fn record_misplaced(core: &mut Core) {
     }
 }
 
-fn report(core: &Core) -> OpenSlots {
+pub(crate) fn report(core: &Core) -> OpenSlots {
     let routing = &core.routing;
     // The target may still have a copy of a suspect that was deleted here.
     let suspected: SlotSet = core.migrations.locks.suspects().map(key_slot).collect();

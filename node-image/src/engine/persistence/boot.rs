@@ -18,16 +18,16 @@ use holdfast_store::aof::batch::BatchLine;
 use holdfast_store::store::LOOK_AHEAD_MAX;
 
 use super::{data_marker, held_output, names, save};
-use crate::cluster_bus::ToBus;
-use crate::commands::Origin;
 use crate::config::Name;
 use crate::disk::aof_files::{self, AofError, AofSet};
 use crate::disk::load::read_ahead::{Ahead, Part};
 use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader, LogEnd};
 use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::replication;
 use crate::engine::scripting::functions::Existing;
+use crate::messages::bus::ToBus;
 
 /// Time for loading between two turns of the event loop.
 const TURN_BUDGET: Duration = Duration::from_millis(10);

@@ -4,10 +4,10 @@
 
 use super::rewrite::outgrown;
 use super::save;
-use crate::commands::CommandError;
+use crate::base::stats::disk_status::DiskFault;
 use crate::config::Name;
-use crate::disk::status::DiskFault;
 use crate::engine::core::Core;
+use crate::messages::reply::CommandError;
 
 /// The size of the last snapshot file or append-only base, and of the data set at that time.
 #[derive(Debug, Clone, Copy, Default)]

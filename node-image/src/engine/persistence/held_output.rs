@@ -21,11 +21,11 @@ use std::mem::take;
 use holdfast_cluster::Published;
 
 use super::complete_end;
-use crate::cluster_bus::ToBus;
 use crate::disk::Fsync;
 use crate::engine::clients::{Client, ClientId};
 use crate::engine::core::Core;
 use crate::engine::replication;
+use crate::messages::bus::ToBus;
 
 /// How long the reply to a write waits for a disk that refuses it, before its connection is closed.
 const REFUSED_MS_MAX: i64 = 3000;

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use super::{boot, names};
-use crate::commands::{AnswerToken, CommandError};
 use crate::config::Name;
 use crate::disk::{ToDisk, aof_files};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::messages::reply::{AnswerToken, CommandError};
 
 /// DEBUG LOADAOF: the data is replaced by what the file holds, at the end of this turn or of a
 /// running rewrite, when the file has everything that was acknowledged and no command is under

@@ -13,13 +13,17 @@ use std::time::{Duration, Instant};
 use holdfast_store::rdb::WriterOptions;
 use holdfast_store::{CutFilter, CutId, CutProgress, Usage};
 
+use super::disk_events;
 use super::save::Save;
+use crate::base::clock::thread_time;
+use crate::base::latency_event::Event;
 use crate::config::Name;
-use crate::disk::encoder::{Encoder, Entry, Head, Pace, Target};
+use crate::disk::encoder::{Encoder, Head, Pace, Target};
 use crate::disk::snapshot_format::Plain;
 use crate::engine::core::Core;
-use crate::engine::stats::latency::{Event, Stopwatch, thread_time};
+use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{persistence, replication, time_budget};
+use crate::messages::disk::SnapshotEntry;
 
 /// Batches of a snapshot between core and encoder.
 const BATCHES_MAX: usize = 8;
@@ -299,7 +303,7 @@ fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
     while progress == CutProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
         progress = core.store.scan_cut(cut, STEPS_PER_LOOK, &mut |entry| {
             bytes += entry.key.len() + entry.value.heap_bytes();
-            entries.push(Entry {
+            entries.push(SnapshotEntry {
                 db: entry.db as u32,
                 key: entry.key.to_vec(),
                 value: entry.value.clone(),
@@ -348,7 +352,7 @@ pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Op
         Purpose::Sync => {}
     }
     forget_cut(core, ended.cut);
-    crate::disk::dispatch_end(core, run, ended.purpose, result);
+    disk_events::dispatch_end(core, run, ended.purpose, result);
 }
 
 /// What INFO tells of them. Redis copies what is written while a child saves; here old values are

@@ -12,8 +12,8 @@
 //! which a cluster has (CLUSTER FAILOVER); and links, which ask the target in [`super::handshake`].
 
 use super::{PrimaryAddress, become_primary, feed, follow, link, wait};
-use crate::commands::CommandError;
 use crate::engine::core::Core;
+use crate::messages::reply::CommandError;
 
 /// What FAILOVER asks for.
 #[derive(Debug)]

@@ -12,10 +12,11 @@
 
 use super::feed::{Stage, push};
 use super::resume::stream_end;
-use crate::disk::log_reader::{LogReader, Piece};
+use crate::disk::log_reader::LogReader;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::persistence;
+use crate::messages::disk::LogChunk;
 
 /// Bytes that a replica may leave unread before it gets another piece.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
@@ -69,7 +70,7 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_told: bool)
 }
 
 /// The reader has read on, or cannot.
-pub fn on_piece(core: &mut Core, run: u64, piece: Result<Piece, String>) {
+pub fn on_piece(core: &mut Core, run: u64, piece: Result<LogChunk, String>) {
     let all = &mut core.replication.feed.from_file;
     let Some(place) = all.iter().position(|fed| fed.run == run) else { return };
     let mut fed = all.swap_remove(place);

@@ -13,7 +13,7 @@ use super::link::{Stage, begin_stream, send};
 use super::receive::Receive;
 use super::{failover, feed};
 use crate::config::Name;
-use crate::engine::acl::mounted::peer_password;
+use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
 
 #[derive(Debug)]

@@ -30,13 +30,10 @@ use super::history::StreamId;
 use super::receive::{Receive, memory_limit};
 use super::{PrimaryAddress, feed};
 use crate::config::Name;
-use crate::engine::core::Core;
-use crate::engine::dispatch::backpressure;
-use crate::engine::persistence;
+use crate::engine::{clients::watch, core::Core, dispatch::backpressure, persistence};
 use crate::messages::shared::Shared;
-use crate::net::tls::server_name;
 use crate::net::transport::{Socket, connect_from, write_some};
-use crate::server::REPLICATION_TOKENS;
+use crate::net::{tls::server_name, tokens::REPLICATION_TOKENS};
 
 /// Rest between two attempts.
 const RETRY_MS: i64 = 1000;
@@ -490,7 +487,7 @@ fn exchange(core: &mut Core) {
     core.invalidate_all();
     core.restart_log(offset);
     core.replication.history.replaced(id);
-    crate::commands::transaction::discard(core, core.primary_client);
+    watch::discard(core, core.primary_client);
     if let Some(primary) = core.clients.get_mut(core.primary_client) {
         primary.db = db;
     }

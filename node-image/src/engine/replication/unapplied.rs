@@ -38,10 +38,10 @@ mod tests {
     use super::super::ack::send_ack;
     use super::super::link::{Following, Stage, read_some};
     use super::*;
-    use crate::cluster_bus::FromBus;
     use crate::engine::clients::pause::Stops;
     use crate::engine::cluster::on_message;
     use crate::engine::core::tests::core;
+    use crate::messages::bus::FromBus;
     use crate::net::transport::Socket;
 
     /// A replica whose primary has written a key, and is gone.

@@ -5,11 +5,12 @@
 use holdfast_wire::resp::ReplyBuf;
 
 use super::members;
-use crate::commands::{AnswerToken, CommandError, Outcome};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::engine::dispatch::context::Outcome;
 use crate::engine::dispatch::write_lease;
 use crate::engine::persistence;
+use crate::messages::reply::{AnswerToken, CommandError};
 
 /// What a client waits for.
 #[derive(Debug, Clone, Copy)]

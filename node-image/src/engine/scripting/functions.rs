@@ -20,12 +20,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::commands::{CommandError, Origin};
 use crate::config::Config;
+use crate::engine::dispatch::context::Origin;
 use crate::engine::scripting;
 use crate::lua::registration::Registered;
 use crate::lua::runtime::Engine;
 use crate::lua::shebang::ScriptFlags;
+use crate::messages::migration::Libraries;
+use crate::messages::reply::CommandError;
 
 /// What became of the names of libraries that are there already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +87,17 @@ const LOAD_TIME: Duration = Duration::from_millis(500);
 const RESTORE_TIME: Duration = Duration::from_secs(10);
 
 impl Functions {
+    /// Brings a copy of the libraries' code up to date; true if it was not. Compares no code.
+    pub(crate) fn refresh_copy(&self, Libraries(copy): &mut Libraries) -> bool {
+        let now = self.libraries();
+        let mut pairs = copy.values().zip(now.values());
+        if copy.len() == now.len() && pairs.all(|(old, new)| Arc::ptr_eq(old, &new.source)) {
+            return false;
+        }
+        *copy = now.iter().map(|(name, new)| (name.clone(), Arc::clone(&new.source))).collect();
+        true
+    }
+
     /// The libraries of a primary's snapshot, by themselves.
     pub fn received(config: &Config, sources: &[Vec<u8>]) -> Result<Self, String> {
         let mut functions = Functions::default();

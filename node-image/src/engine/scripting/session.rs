@@ -16,9 +16,9 @@ use mlua::{Function, Value};
 
 use super::Running;
 use crate::base::clock;
-use crate::commands::{CommandError, Ctx, Origin, Outcome};
 use crate::config::Name;
 use crate::engine::clients::monitor::Source;
+use crate::engine::dispatch::context::{Ctx, Origin, Outcome};
 use crate::engine::dispatch::from_script::{self, Rules};
 use crate::engine::keyspace::memory;
 use crate::engine::replication::receive::memory_limit;
@@ -28,8 +28,8 @@ use crate::lua::host::Host;
 use crate::lua::runtime::{Arguments, Ended, Engine, LOOK_EVERY, LUA_BYTES_MAX, Place};
 use crate::lua::shebang::ScriptFlags;
 use crate::lua::{api, reply};
+use crate::messages::reply::CommandError;
 use crate::net::transport::Socket;
-use crate::server::busy_script;
 
 /// Room for the reply of a command, to begin with.
 const REPLY_BYTES: usize = 128;
@@ -326,7 +326,11 @@ impl Host for Session<'_, '_> {
     }
 
     fn may_run(&mut self, words: &[&[u8]]) -> Result<bool, CommandError> {
-        let command = from_script::named(words)
+        let command = self
+            .ctx
+            .core
+            .commands
+            .find_request(words)
             .ok_or(CommandError::new("ERR Invalid command passed to redis.acl_check_cmd()"))?;
         let client = self.ctx.core.clients.get(self.rules.client);
         Ok(client.is_none_or(|client| {
@@ -374,7 +378,7 @@ impl Host for Session<'_, '_> {
                 running.name
             );
         }
-        busy_script::look(core, self.rules.client);
+        (core.serve_while_busy)(core, self.rules.client);
         if core.shutdown.is_under_way() {
             // Half a script must not reach files and replicas. Where the node may have to stay it
             // must all the same: it would serve on with data that nobody else has.

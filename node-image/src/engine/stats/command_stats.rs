@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::latency::histogram::Histogram;
+use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::spec::Command;
 
 /// How many kinds of errors are kept apart; a client can invent codes, memory must not follow.
@@ -49,6 +50,7 @@ pub struct Observed {
     /// By the command's number in the table; shorter than the table while later ones never ran.
     commands: Vec<Option<(&'static Command, CommandCount)>>,
     errors: BTreeMap<String, u64>,
+    debug: Option<&'static Command>,
     /// What happens in a second.
     pub rates: Rates,
     /// Where a number would go for which there is no place; there is none such.
@@ -110,14 +112,6 @@ impl Rates {
     }
 }
 
-/// DEBUG is one command to those who look at numbers, as it is in Redis.
-fn shown_as(command: &'static Command) -> &'static Command {
-    match command.container {
-        "debug" => crate::commands::table::find(b"debug").unwrap_or(command),
-        _ => command,
-    }
-}
-
 /// The name of a command in INFO: `name` or `container|name`.
 pub fn full_name(command: &Command) -> String {
     match command.container {
@@ -127,9 +121,22 @@ pub fn full_name(command: &Command) -> String {
 }
 
 impl Observed {
+    /// Empty statistics for these commands.
+    pub fn new(commands: &CommandTable) -> Self {
+        Observed { debug: commands.find(b"debug"), ..Observed::default() }
+    }
+
+    /// All subcommands of DEBUG count as one command, as in Redis.
+    fn shown_as(&self, command: &'static Command) -> &'static Command {
+        match command.container {
+            "debug" => self.debug.unwrap_or(command),
+            _ => command,
+        }
+    }
+
     /// A command's numbers.
     pub fn of(&mut self, command: &'static Command) -> &mut CommandCount {
-        let command = shown_as(command);
+        let command = self.shown_as(command);
         if self.commands.len() <= command.place {
             self.commands.resize(command.place + 1, None);
         }
@@ -139,7 +146,7 @@ impl Observed {
 
     /// The distribution of a command's calls, if there is one.
     pub fn histogram(&self, command: &'static Command) -> Option<&Histogram> {
-        let command = shown_as(command);
+        let command = self.shown_as(command);
         let (_, count) = self.commands.get(command.place)?.as_ref()?;
         count.histogram.as_deref()
     }
@@ -178,7 +185,7 @@ impl Observed {
 
     /// CONFIG RESETSTAT.
     pub fn reset(&mut self) {
-        *self = Observed::default();
+        *self = Observed { debug: self.debug, ..Observed::default() };
     }
 }
 

@@ -9,12 +9,12 @@ pub mod histogram;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::base::clock::thread_time;
+use crate::base::latency_event::Event;
 use crate::base::stats::Stats;
 use crate::config::{Config, Name, table};
 use crate::engine::dispatch::spec::{Command, Flags};
 use events::Events;
-
-pub use events::Event;
 
 /// A turn that takes longer is told with its parts when the log is told everything.
 const LONG_TURN: Duration = Duration::from_millis(20);
@@ -144,12 +144,6 @@ pub struct Stopwatch {
     /// Names of the parts and when each was over, by the thread's own clock, which stands still
     /// while the thread must wait for a processor; kept only for the log.
     parts: Option<Vec<(&'static str, Duration)>>,
-}
-
-/// The processor time of this thread so far.
-pub(crate) fn thread_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 impl Stopwatch {

@@ -209,7 +209,7 @@ fn a_certificate_tells_who_comes_also_beside_a_script() {
         while session.wants_write() {
             session.write_tls(&mut other).unwrap();
         }
-        busy_script::look(&mut core, admin);
+        busy_script::serve_others(&mut core, admin);
         if !session.is_handshaking() {
             break;
         }

@@ -11,7 +11,7 @@ const BANNED_MODULES: [&str; 8] =
 /// The only places that may hold `unsafe`, see docs/architecture.md.
 const UNSAFE_ALLOWED: [&str; 4] = [
     "src/controller/allocator.rs",
-    "node-image/src/base/allocator.rs",
+    "node-image/src/config/allocator.rs",
     "node-image/store/src/table/",
     "node-image/store/src/entry.rs",
 ];

@@ -20,8 +20,7 @@
 use std::path::Path;
 
 use super::kernel_bytes;
-use crate::base::allocator;
-use crate::config::Name;
+use crate::config::{Name, allocator};
 use crate::engine::core::Core;
 use crate::engine::replication::feed;
 use crate::engine::replication::receive::memory_limit;

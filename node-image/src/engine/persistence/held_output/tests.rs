@@ -6,9 +6,11 @@ use std::sync::mpsc::Receiver;
 use holdfast_wire::resp::request::encode;
 
 use super::*;
-use crate::disk::{FromDisk, ToDisk, on_message};
+use crate::disk::ToDisk;
 use crate::engine::core::tests::{connect, say, set, with_disk};
+use crate::engine::persistence::disk_events::on_message;
 use crate::engine::persistence::{self, durable_offset};
+use crate::messages::disk::FromDisk;
 use crate::messages::mailbox;
 
 struct World {

@@ -5,7 +5,9 @@
 
 use holdfast_wire::resp::request::split_words;
 
-use crate::commands::CommandError;
+use crate::lua::registration::BAD_NAME;
+use crate::lua::registration::is_name;
+use crate::messages::reply::CommandError;
 
 /// The only option there is.
 const NAME: &[u8] = b"name=";
@@ -18,15 +20,6 @@ pub(super) struct Head {
     /// Bytes of the line without its end, so that the numbers of the other lines stay true.
     pub skip: usize,
 }
-
-/// Names of libraries and functions are words of letters, digits and underscores.
-pub(crate) fn is_name(name: &[u8]) -> bool {
-    !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
-}
-
-/// What is said of a name that is none.
-pub(crate) const BAD_NAME: &str = "Library names can only contain letters, numbers, or \
-                                   underscores(_) and must be at least one character long";
 
 /// Reads the first line of a library.
 pub(super) fn of_library(source: &[u8]) -> Result<Head, CommandError> {

@@ -7,66 +7,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::base::latency_event::Event;
+
 /// Samples that are kept of each event.
 const SAMPLES_MAX: usize = 160;
-
-/// What may take long. Names are Redis' own where it has the same.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Event {
-    /// A command.
-    Command,
-    /// A command that is flagged as fast.
-    FastCommand,
-    /// Looking for keys whose time is over, in one go.
-    ExpireCycle,
-    /// Making room, in one go.
-    EvictionCycle,
-    /// Removing one key to make room.
-    EvictionDel,
-    /// Freeing, in one go, what was removed before.
-    LazyFree,
-    /// What a snapshot takes of a turn.
-    SnapshotSlice,
-    /// Writing to the append-only file; the disk's thread does it.
-    AofWrite,
-    /// Making it durable under `appendfsync always`, which replies wait for.
-    AofFsync,
-}
-
-impl Event {
-    /// All of them, in the order in which they are shown.
-    pub const ALL: [Event; 9] = [
-        Event::AofFsync,
-        Event::AofWrite,
-        Event::Command,
-        Event::EvictionCycle,
-        Event::EvictionDel,
-        Event::ExpireCycle,
-        Event::FastCommand,
-        Event::LazyFree,
-        Event::SnapshotSlice,
-    ];
-
-    /// Its name.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Event::Command => "command",
-            Event::FastCommand => "fast-command",
-            Event::ExpireCycle => "expire-cycle",
-            Event::EvictionCycle => "eviction-cycle",
-            Event::EvictionDel => "eviction-del",
-            Event::LazyFree => "lazyfree-slice",
-            Event::SnapshotSlice => "snapshot-slice",
-            Event::AofWrite => "aof-write",
-            Event::AofFsync => "aof-fsync-always",
-        }
-    }
-
-    /// The event of that name, in any case.
-    pub fn find(name: &[u8]) -> Option<Event> {
-        Self::ALL.into_iter().find(|event| name.eq_ignore_ascii_case(event.name().as_bytes()))
-    }
-}
 
 /// One sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,7 +11,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 
-use crate::engine::keyspace::memory;
+use crate::base::buffer_budget;
 
 /// Above so many bytes of changes, writers to the slots wait. Once only changes are left it becomes
 /// half of what they were with each such time, since the last of them are waited for: writers are
@@ -60,7 +60,7 @@ impl Flow {
 
     /// A bound of at most so many bytes that fits the headroom above `maxmemory`.
     fn bound(&self, bytes_max: usize) -> usize {
-        2 * memory::allowance(self.maxmemory, bytes_max / 2)
+        2 * buffer_budget::allowance(self.maxmemory, bytes_max / 2)
     }
 
     pub(crate) fn add(&self, bytes: usize, changes: usize) {

@@ -1,0 +1,28 @@
+//! Starts the thread that reloads TLS certificates when their files change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::messages::shared::Shared;
+use crate::net::tls::TlsError;
+
+/// How often the files are looked at.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Puts the contexts in force and keeps them as new as their files, until the process ends. That
+/// holds, too, for what CONFIG SET puts in force later.
+pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
+    shared.tls.apply(&shared.config.load())?;
+    let watched = Arc::clone(shared);
+    let watch = move || {
+        loop {
+            std::thread::sleep(POLL_INTERVAL);
+            watched.tls.refresh(&watched.config.load_full());
+        }
+    };
+    let thread = std::thread::Builder::new().name("certificates".into()).spawn(watch);
+    thread.map(drop).map_err(|error| TlsError::Unfit {
+        what: "a thread for the certificates",
+        reason: error.to_string(),
+    })
+}

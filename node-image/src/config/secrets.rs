@@ -1,0 +1,29 @@
+//! Password hashes, and the password that nodes present to each other.
+
+use ring::digest::{SHA256, digest};
+use ring::hmac;
+
+use super::Config;
+
+/// So often the peers' password changes: a stranger at a former primary's address is shown it too.
+pub(crate) const PEER_PERIOD_MS: i64 = 120_000;
+
+/// The peers' password at this time of day; `None` where the node has no secret to make it from.
+pub fn peer_password(config: &Config, now_ms: i64) -> Option<String> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, config.peer_secret.as_ref()?.as_bytes());
+    Some(hex(hmac::sign(&key, format!("peer {}", now_ms / PEER_PERIOD_MS).as_bytes()).as_ref()))
+}
+
+/// The hash of a password, in hexadecimal.
+pub fn hash(password: &[u8]) -> String {
+    hex(digest(&SHA256, password).as_ref())
+}
+
+/// Bytes in hexadecimal.
+pub fn hex(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len() * 2);
+    for byte in bytes {
+        text.push_str(&format!("{byte:02x}"));
+    }
+    text
+}

@@ -1,0 +1,174 @@
+//! The index of all commands, by name and by number.
+//!
+//! [`crate::commands::table`] builds it from the handlers, and the core receives it at startup. The
+//! engine therefore names no handler.
+
+use super::context::{Ctx, Outcome};
+use super::spec::{Begin, Command, Find, Flags, Group, KeySpec, KeyUse};
+use crate::messages::reply::CommandError;
+
+/// Commands and subcommands that a table may hold; ACL rules keep a bit for each.
+pub(crate) const COMMANDS_MAX: usize = 1024;
+
+/// Buckets of the name index: a power of two, several times the number of commands.
+const NAME_PLACES: usize = 2048;
+
+/// All commands, numbered and indexed.
+pub struct CommandTable {
+    sorted: Vec<&'static Command>,
+    /// A hash table with linear probing; see [`place_of`].
+    by_name: [Option<&'static Command>; NAME_PLACES],
+}
+
+impl CommandTable {
+    /// Joins and numbers the commands. They are leaked, so that anyone may keep a reference: a
+    /// process builds one table.
+    pub fn new(families: &[&[Command]]) -> Self {
+        let mut all = families.concat();
+        all.sort_by_key(|command| command.name);
+        let mut next = 0;
+        let mut number = |command: Command| {
+            let place = next;
+            next += 1;
+            let (is_plain, counts_lookups) = (would_be_plain(&command), would_count(&command));
+            Command { is_plain, counts_lookups, place, ..command }
+        };
+        let numbered: Vec<Command> = all
+            .into_iter()
+            .map(|command| {
+                let subcommands: Vec<Command> =
+                    command.subcommands.iter().map(|sub| number(*sub)).collect();
+                number(Command { subcommands: subcommands.leak(), ..command })
+            })
+            .collect();
+        let sorted: Vec<&'static Command> = numbered.leak().iter().collect();
+        let mut by_name = [None; NAME_PLACES];
+        for command in sorted.iter().copied() {
+            let (before, behind) = by_name.split_at_mut(place_of(command.name.as_bytes()));
+            if let Some(free) = behind.iter_mut().chain(before).find(|place| place.is_none()) {
+                *free = Some(command);
+            }
+        }
+        CommandTable { sorted, by_name }
+    }
+
+    /// Every command, sorted by name.
+    pub fn all(&self) -> &[&'static Command] {
+        &self.sorted
+    }
+
+    /// Every command, each followed by its subcommands.
+    pub fn with_subcommands(&self) -> impl Iterator<Item = &'static Command> {
+        self.sorted.iter().flat_map(|command| std::iter::once(*command).chain(command.subcommands))
+    }
+
+    /// The command of that name, in any case.
+    pub fn find(&self, name: &[u8]) -> Option<&'static Command> {
+        const NAME_BYTES_MAX: usize = 32;
+        if name.len() > NAME_BYTES_MAX {
+            return None;
+        }
+        let (before, behind) = self.by_name.split_at_checked(place_of(name))?;
+        let held = behind.iter().chain(before).map_while(|place| *place);
+        held.into_iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+    }
+
+    /// The command of a full name: `get` or `client|list`.
+    pub fn find_full_name(&self, name: &str) -> Option<&'static Command> {
+        match name.split_once('|') {
+            None => self.find(name.as_bytes()),
+            Some((container, sub)) => {
+                find_subcommand(self.find(container.as_bytes())?, sub.as_bytes())
+            }
+        }
+    }
+
+    /// The command or subcommand that a request names, whatever its arguments.
+    pub fn find_request(&self, args: &[&[u8]]) -> Option<&'static Command> {
+        let command = self.find(args.first()?)?;
+        match (command.subcommands.is_empty(), args.get(1)) {
+            (false, Some(sub)) => find_subcommand(command, sub),
+            _ => Some(command),
+        }
+    }
+
+    /// The commands and subcommands of an ACL category, which is given without its `@`.
+    pub fn in_category(&self, category: &str) -> impl Iterator<Item = &'static Command> {
+        let category = format!("@{category}");
+        self.with_subcommands().filter(move |one| one.categories().contains(&category.as_str()))
+    }
+
+    /// What `rename-command` needs to know about a name; see [`crate::config::renamed::Lookup`].
+    pub fn for_rename(&self, name: &[u8]) -> Option<(&'static str, bool)> {
+        self.find(name).map(|command| (command.name, command.is_plain))
+    }
+}
+
+/// Whether it is plain: see [`Command::is_plain`]. What may wait, tells replicas more than a
+/// change of its keys, or concerns the connection or the node, is not.
+fn would_be_plain(command: &Command) -> bool {
+    const NOT_PLAIN: Flags = Flags(
+        Flags::ADMIN.0
+            | Flags::PUBSUB.0
+            | Flags::NOSCRIPT.0
+            | Flags::BLOCKING.0
+            | Flags::MOVABLEKEYS.0
+            | Flags::NO_MULTI.0
+            | Flags::ASKING.0
+            | Flags::MAY_REPLICATE.0,
+    );
+    // Its words only tell what is done with the one key.
+    let says_how = |command: &Command| {
+        command.has_one_key() && command.keys.iter().all(|spec| spec.usage == KeyUse::AsAsked)
+    };
+    let named = |spec: &KeySpec| {
+        matches!((spec.begin, spec.find), (Begin::Index(_), Find::Range { .. }))
+            && spec.usage != KeyUse::NotKey
+    };
+    command.flags.0 & (Flags::READONLY.0 | Flags::WRITE.0) != 0
+        && command.flags.0 & NOT_PLAIN.0 == 0
+        && command.group != Group::Scripting
+        && command.container.is_empty()
+        && command.subcommands.is_empty()
+        && (command.find_keys.is_none() || says_how(command))
+        && !command.keys.is_empty()
+        && command.keys.iter().all(named)
+}
+
+/// See [`Command::counts_lookups`].
+fn would_count(command: &Command) -> bool {
+    const READ_FIRST: [&str; 4] = ["getdel", "getex", "getset", "set"];
+    !command.is_write()
+        || READ_FIRST.contains(&command.name)
+        || command.keys.iter().any(|spec| spec.usage == KeyUse::Read)
+}
+
+/// Where a name is looked for first, in any case.
+fn place_of(name: &[u8]) -> usize {
+    const LOWER: u8 = 0x20;
+    let start = name.len() as u32;
+    let all = name
+        .iter()
+        .fold(start, |sum, byte| sum.wrapping_mul(0x9E37_79B1) ^ u32::from(byte | LOWER));
+    (all.wrapping_mul(0x9E37_79B1) >> 16) as usize % NAME_PLACES
+}
+
+/// The container's name (empty for a command that is no subcommand) and the command's own.
+pub fn full_name(command: &Command) -> (&'static str, &'static str) {
+    (command.container, command.name)
+}
+
+/// The subcommand of that name, in any case.
+pub fn find_subcommand(container: &'static Command, name: &[u8]) -> Option<&'static Command> {
+    container.subcommands.iter().find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// The handler of a container whose subcommand is not known.
+pub fn unknown_subcommand(_: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    let name = |at: usize| String::from_utf8_lossy(args.get(at).unwrap_or(&&b""[..]));
+    Err(CommandError::text(format!(
+        "ERR unknown subcommand '{:.128}'. Try {} HELP.",
+        name(1),
+        name(0).to_uppercase()
+    )))
+}

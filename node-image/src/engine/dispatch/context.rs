@@ -1,0 +1,167 @@
+//! What a command handler receives ([`Ctx`]) and returns ([`Outcome`]).
+//!
+//! The rules for handlers are in the header of [`crate::commands`].
+
+use holdfast_wire::resp::ReplyBuf;
+
+use super::spec::Command;
+use crate::engine::clients::{self, ClientId};
+use crate::engine::core::Core;
+use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::local_writes;
+use crate::messages::reply::{AnswerToken, CommandError};
+
+/// A command's code.
+pub type Execute = fn(&mut Ctx<'_>, &[&[u8]]) -> Result<Outcome, CommandError>;
+
+/// How a command ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The reply, if there is one, has been written.
+    Done,
+    /// Nothing to give yet: the command is run again when one of the keys is touched. Inside
+    /// MULTI, a script, or a replicated stream it gets `timeout_reply` at once instead.
+    Block(Block),
+    /// Like [`Outcome::Block`], run again as this request: what it meant by words such as `$`
+    /// may mean something else by then.
+    BlockAs(Block, Vec<Vec<u8>>),
+    /// Somebody else answers later, by [`crate::messages::ToCore::Answer`] or
+    /// [`Core::answer`], with the token that [`Ctx::promise`] gave. The client's later requests
+    /// wait for it, so that replies keep their order.
+    Promised(AnswerToken),
+}
+
+/// What a blocked command waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Block {
+    /// Keys of the command's database.
+    pub keys: Vec<Vec<u8>>,
+    /// Unix time in milliseconds after which the client gets `timeout_reply`.
+    pub deadline_ms: Option<i64>,
+    /// What a client gets when the time is over.
+    pub timeout_reply: TimeoutReply,
+}
+
+/// The reply of a blocked command whose time is over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeoutReply {
+    /// No value.
+    Null,
+    /// No array.
+    NullArray,
+}
+
+/// Where a command comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// A client: everything is checked, effects go to the log.
+    Client,
+    /// The primary's replication stream: nothing is checked, the stream's own bytes go to the log
+    /// (see [`Core::apply_replicated`]), so [`Ctx::effect`] does nothing.
+    Primary,
+    /// The append-only file at start: nothing is checked and nothing is logged.
+    Load,
+}
+
+/// What a handler works with.
+pub struct Ctx<'a> {
+    /// The core: store, clients, config, log.
+    pub core: &'a mut Core,
+    /// Where the reply goes.
+    pub reply: &'a mut ReplyBuf,
+    /// Who asks. For [`Origin::Primary`] and [`Origin::Load`] a client that has no socket.
+    pub client: ClientId,
+    /// The client's database when the command began.
+    pub db: usize,
+    /// Unix time in milliseconds, the same for a whole transaction.
+    pub now_ms: i64,
+    /// The table entry being run (for a subcommand: the subcommand's).
+    pub command: &'static Command,
+    /// The request, for [`Ctx::effect_verbatim`].
+    pub args: &'a [&'a [u8]],
+    /// Where the command comes from.
+    pub origin: Origin,
+    /// True inside EXEC.
+    pub in_exec: bool,
+    /// True when it waited for keys and is run again because one was touched.
+    pub woken: bool,
+}
+
+impl Ctx<'_> {
+    /// Replicas run this command as it was sent.
+    pub fn effect_verbatim(&mut self) {
+        let (core, args, db) = (&mut *self.core, self.args, self.db);
+        core.record_effect(self.origin, db, args);
+    }
+
+    /// Replicas run `args` instead: what the command came to, with absolute times and without
+    /// chance. May be called several times; the effects of one unit are wrapped in MULTI/EXEC.
+    pub fn effect<A: AsRef<[u8]>>(&mut self, args: &[A]) {
+        self.core.record_effect(self.origin, self.db, args);
+    }
+
+    /// Like [`Ctx::effect`], in another database (MOVE, COPY DB).
+    pub fn effect_in<A: AsRef<[u8]>>(&mut self, db: usize, args: &[A]) {
+        self.core.record_effect(self.origin, db, args);
+    }
+
+    /// The key was written, deleted or expired: transactions that watch it fail, clients that
+    /// block on it are looked at again once this unit of work is over.
+    pub fn touched(&mut self, key: &[u8]) {
+        self.touched_in(self.db, key);
+    }
+
+    /// Like [`Ctx::touched`], in another database.
+    pub fn touched_in(&mut self, db: usize, key: &[u8]) {
+        if self.origin == Origin::Client {
+            local_writes::note(self.core, db, key);
+        }
+        self.core.touched(db, key);
+    }
+
+    /// The key was written where no reader of it could see it: the groups of a stream and what
+    /// their consumers were given. WATCH and CLIENT TRACKING hear nothing, as in Redis.
+    pub fn touched_inside(&mut self, key: &[u8]) {
+        if self.origin == Origin::Client {
+            local_writes::note(self.core, self.db, key);
+        }
+        self.core.touched_inside(self.db, key);
+    }
+
+    /// Tells who listens to keyspace notifications what happened to a key, with the event's name
+    /// as Redis documents it; comes behind the change. See [`crate::engine::keyspace::notify`].
+    pub fn notify(&mut self, class: EventClass, event: &str, key: &[u8]) {
+        self.notify_in(self.db, class, event, key);
+    }
+
+    /// Like [`Ctx::notify`], in another database.
+    pub fn notify_in(&mut self, db: usize, class: EventClass, event: &str, key: &[u8]) {
+        if self.origin != Origin::Load {
+            self.core.notify(db, class, event, key);
+        }
+    }
+
+    /// The `del` event, when the change of a collection has taken the key with it.
+    pub fn notify_if_gone(&mut self, key: &[u8]) {
+        if self.core.events.wants(EventClass::Generic)
+            && self.core.store.entry_bytes(self.db, key).is_none()
+        {
+            self.notify(EventClass::Generic, "del", key);
+        }
+    }
+
+    /// A token for an answer that somebody else gives later; use with [`Outcome::Promised`].
+    pub fn promise(&mut self) -> AnswerToken {
+        self.core.new_answer_token(self.client)
+    }
+
+    /// Where the client came in.
+    pub fn door(&self) -> holdfast_cluster::Door {
+        self.core.clients.get(self.client).map(clients::Client::door).unwrap_or_default()
+    }
+
+    /// True for a replica's own work (stream) and for loading: nothing expires by itself then.
+    pub fn is_replay(&self) -> bool {
+        self.origin != Origin::Client
+    }
+}

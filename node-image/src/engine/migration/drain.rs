@@ -1,0 +1,75 @@
+//! The command thread's part of `HOLDFAST MOVEKEYS`: it locks a batch of keys, and later deletes
+//! it.
+//!
+//! The thread that sends the batches is in `cluster_bus/migration/drain.rs`.
+
+use std::sync::Arc;
+
+use holdfast_wire::id::NodeId;
+use holdfast_wire::slot::{Slot, SlotSet, key_slot};
+
+use super::keys;
+use crate::engine::core::Core;
+use crate::messages::migration::{DrainBatch, DrainRequest};
+
+/// A batch ends at this many keys or bytes. Writers of its keys wait for one round trip.
+const BATCH_KEYS: usize = 500;
+
+const BATCH_BYTES: usize = 1024 * 1024;
+
+/// The core's part.
+pub(crate) fn on_request(core: &mut Core, request: DrainRequest) {
+    // While writes are paused for a failover, nothing may be appended to the effect log.
+    let is_paused = core.pauses.writes_paused(core.now_ms);
+    match request {
+        DrainRequest::Take { slots, target, reply } => {
+            let may_move = !is_paused && !core.replication.is_replica();
+            let batch = may_move.then(|| take(core, &slots, target)).flatten();
+            if let Err(unsent) = reply.send(batch)
+                && let Some(batch) = unsent.0
+            {
+                keys::finish(core, batch.lock, &[]);
+            }
+        }
+        DrainRequest::Finish { lock, count, is_safe } => {
+            if !is_safe || is_paused {
+                core.migrations.locks.keep(lock);
+            }
+            keys::finish(core, lock, &(0..count).collect::<Vec<_>>());
+        }
+    }
+}
+
+pub(crate) fn take(core: &mut Core, slots: &SlotSet, target: NodeId) -> Option<DrainBatch> {
+    let routing = Arc::clone(&core.routing);
+    let is_open = |slot: &Slot| routing.migrating_to(*slot) == Some(target);
+    let (mut packed, mut bytes) = (Vec::new(), 0);
+    'slots: for slot in slots.iter().filter(is_open) {
+        for key in core.store.keys_in_slot(slot, BATCH_KEYS) {
+            if packed.len() >= BATCH_KEYS || bytes >= BATCH_BYTES {
+                break 'slots;
+            }
+            if !core.migrations.locks.holds(0, &key)
+                && let Some(one) = keys::pack(core, 0, &key)
+            {
+                bytes += one.bytes();
+                packed.push(one);
+            }
+        }
+    }
+    let (locks, store, now_ms) = (&core.migrations.locks, &mut core.store, core.now_ms);
+    let deleted = locks.suspects().filter(|key| {
+        let slot = key_slot(key);
+        slots.contains(slot)
+            && is_open(&slot)
+            && !locks.holds(0, key)
+            && !store.contains(0, key, now_ms)
+    });
+    let deleted: Vec<_> = deleted.take(BATCH_KEYS).map(<[u8]>::to_vec).collect();
+    if packed.is_empty() && deleted.is_empty() {
+        return None;
+    }
+    let names = packed.iter().map(|one| &one.key).chain(&deleted).cloned();
+    let lock = core.migrations.locks.lock(0, names);
+    Some(DrainBatch { lock, keys: packed, deleted })
+}

@@ -1,0 +1,136 @@
+//! Applies a changed configuration to a running node: all of it, or nothing.
+//!
+//! CONFIG SET, a reloaded configuration file and the control port all use it.
+
+use crate::config::table::{self, TABLE};
+use crate::config::{Config, Directive, Name, open_files};
+use crate::engine::clients::listeners;
+use crate::engine::core::Core;
+use crate::engine::oom_score;
+use crate::messages::reply::CommandError;
+use crate::net::tls;
+
+pub(crate) fn failed(name: &str, why: &str) -> CommandError {
+    CommandError::text(format!(
+        "ERR CONFIG SET failed (possibly related to argument '{name}') - {why}"
+    ))
+}
+
+/// Sets directives together, or none of them: why not.
+pub(crate) fn set_as_one(core: &mut Core, directives: &[(Name, String)]) -> Result<(), String> {
+    let mut config = Config::clone(&core.config);
+    for (name, value) in directives {
+        let Some(directive) = TABLE.get(*name as usize) else { continue };
+        set_one(&mut config, directive, value)?;
+    }
+    let seen: Vec<Name> = directives.iter().map(|(name, _)| *name).collect();
+    put_in_force(core, config, &seen).map_err(|error| error.0.into_owned())?;
+    let names: Vec<&str> =
+        seen.iter().filter_map(|name| Some(TABLE.get(*name as usize)?.name)).collect();
+    tracing::info!("Taken over while in use: {}.", names.join(", "));
+    Ok(())
+}
+
+/// Makes a configuration, in which `seen` were set, that of the node; or changes nothing and says
+/// why.
+pub(crate) fn put_in_force(
+    core: &mut Core,
+    mut config: Config,
+    seen: &[Name],
+) -> Result<(), CommandError> {
+    apply_outside(core, &mut config, seen)?;
+    if seen.contains(&Name::Requirepass) {
+        core.acl.forget_requirepass();
+    }
+    core.set_config(config);
+    if seen.contains(&Name::Loglevel) {
+        core.shared.log.set_level(core.config.text(Name::Loglevel));
+    }
+    Ok(())
+}
+
+/// What of a new configuration reaches beyond the process: sockets, files of keys, the kernel.
+/// When one of them fails, those before it are put back.
+fn apply_outside(core: &mut Core, config: &mut Config, seen: &[Name]) -> Result<(), CommandError> {
+    let old = std::sync::Arc::clone(&core.config);
+    let ports =
+        [(Name::Port, "port"), (Name::TlsPort, "tls-port"), (Name::ExternalPort, "external-port")];
+    let moved = ports.into_iter().find(|(id, _)| config.differs(&old, *id));
+    if core.is_cluster() && config.bus_port() != old.bus_port() {
+        // Peers know the bus where it is.
+        let bus_port = old.bus_port().to_string();
+        if let Some(directive) = table::find("cluster-port") {
+            config.set(directive, &[&bus_port]).map_err(|why| failed("port", &why))?;
+        }
+    }
+    let relistens = moved.is_some() || config.differs(&old, Name::Bind);
+    if relistens {
+        let (name, why) = match moved {
+            Some((_, name)) => (name, "Unable to listen on this port. Check server logs."),
+            None => ("bind", "Failed to bind to specified addresses."),
+        };
+        listeners::listen_anew(core, config).map_err(|error| {
+            tracing::warn!("{error}");
+            failed(name, why)
+        })?;
+    }
+    let applied = apply_rest(core, config, seen);
+    if applied.is_err() {
+        if relistens && let Err(error) = listeners::listen_anew(core, &old) {
+            tracing::warn!("failed to listen as before: {error}");
+        }
+        if let Err(error) = oom_score::apply(core, &old) {
+            tracing::warn!("failed to put the process' score back: {error}");
+        }
+    }
+    applied
+}
+
+fn apply_rest(core: &mut Core, config: &Config, seen: &[Name]) -> Result<(), CommandError> {
+    let scores =
+        [(Name::OomScoreAdj, "oom-score-adj"), (Name::OomScoreAdjValues, "oom-score-adj-values")];
+    if let Some((_, name)) = scores.into_iter().find(|(id, _)| seen.contains(id)) {
+        let why = "Failed to apply new oom_score_adj configuration, check server logs.";
+        oom_score::apply(core, config).map_err(|error| {
+            tracing::warn!("failed to set the process' score: {error}");
+            failed(name, why)
+        })?;
+    }
+    let secured = TABLE.iter().find(|row| seen.contains(&row.id) && tls::concerns(row));
+    if let Some(row) = secured {
+        // All files of one CONFIG SET are read together, and none is used when they do not fit.
+        core.shared.tls.apply(config).map_err(|why| {
+            failed(row.name, &format!("Unable to update TLS configuration. {why}"))
+        })?;
+    }
+    Ok(())
+}
+
+pub(crate) fn set_one(
+    config: &mut Config,
+    directive: &Directive,
+    value: &str,
+) -> Result<(), String> {
+    match directive.id {
+        Name::Maxclients => {
+            config.set(directive, &[value])?;
+            let wanted = config.size(Name::Maxclients) as u64;
+            let fitting = open_files::make_room_for(wanted);
+            if fitting < wanted {
+                return Err(format!(
+                    "The operating system is not able to handle the specified number of clients, \
+                     try with {fitting}"
+                ));
+            }
+            Ok(())
+        }
+        Name::Dir => {
+            let path = std::path::absolute(value).map_err(|error| error.to_string())?;
+            if !path.is_dir() {
+                return Err("No such file or directory".to_owned());
+            }
+            config.set(directive, &[&path.to_string_lossy()])
+        }
+        _ => config.replace(directive, value),
+    }
+}

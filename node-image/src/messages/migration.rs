@@ -1,0 +1,280 @@
+//! Messages between the command thread, the bus thread and the threads of slot migrations.
+//!
+//! The protocol is described in [`crate::engine::migration`].
+
+pub(crate) mod flow_control;
+pub(crate) mod progress;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Sender};
+
+use holdfast_store::Limits;
+use holdfast_wire::id::NodeId;
+use holdfast_wire::resp::Value;
+use holdfast_wire::slot::SlotSet;
+
+use super::disk::SnapshotEntry;
+use super::reply::AnswerToken;
+use crate::base::client_id::ClientId;
+use crate::net::peer;
+use crate::net::restore::PackedKey;
+
+/// What somebody wants of the list of jobs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MigrationCommand {
+    /// `CLUSTER MIGRATESLOTS`: one job for each pair.
+    Start(Vec<(SlotSet, NodeId)>),
+    /// `CLUSTER GETSLOTMIGRATIONS`.
+    List,
+    /// `CLUSTER CANCELSLOTMIGRATIONS`.
+    Cancel,
+}
+
+impl MigrationCommand {
+    /// Reads what follows `CLUSTER`; none when it is about something else.
+    pub fn parse(words: &[&[u8]]) -> Option<Result<Self, String>> {
+        let (name, rest) = words.split_first()?;
+        let alone = |order: Self, name: &str| match rest {
+            [] => Ok(order),
+            _ => Err(format!("ERR wrong number of arguments for 'cluster|{name}' command")),
+        };
+        match name.to_ascii_lowercase().as_slice() {
+            b"migrateslots" => Some(parse_start(rest)),
+            b"getslotmigrations" => Some(alone(Self::List, "getslotmigrations")),
+            b"cancelslotmigrations" => Some(alone(Self::Cancel, "cancelslotmigrations")),
+            _ => None,
+        }
+    }
+}
+
+/// `SLOTSRANGE start end [start end ...] NODE id`, once or more.
+fn parse_start(words: &[&[u8]]) -> Result<MigrationCommand, String> {
+    const SYNTAX: &str = "ERR syntax error";
+    if words.is_empty() {
+        return Err("ERR wrong number of arguments for 'cluster|migrateslots' command".to_owned());
+    }
+    let mut parts: Vec<(SlotSet, NodeId)> = Vec::new();
+    let mut rest = words;
+    while let Some((word, behind)) = rest.split_first() {
+        if !word.eq_ignore_ascii_case(b"slotsrange") {
+            return Err(SYNTAX.to_owned());
+        }
+        let end = behind.iter().position(|word| word.eq_ignore_ascii_case(b"node"));
+        let (ranges, tail) = behind.split_at(end.ok_or(SYNTAX)?);
+        if ranges.is_empty() || ranges.len() % 2 == 1 {
+            return Err(SYNTAX.to_owned());
+        }
+        let slots = holdfast_cluster::command::parse::slot_ranges(ranges)
+            .map_err(|error| error.to_string())?;
+        let id = tail.get(1).ok_or(SYNTAX)?;
+        let node = NodeId::from_ascii(id)
+            .map_err(|_| format!("ERR unknown node {}", String::from_utf8_lossy(id)))?;
+        if parts.iter().any(|(other, _)| other.intersects(&slots)) {
+            return Err("ERR a slot is named more than once".to_owned());
+        }
+        parts.push((slots, node));
+        rest = tail.get(2..).unwrap_or_default();
+    }
+    Ok(MigrationCommand::Start(parts))
+}
+
+/// What a migration's thread wants of the core, and what the bus thread tells it.
+pub enum KeyRequest {
+    /// Send all keys of these slots, and all that changes.
+    Export {
+        /// Number of the job.
+        job: u64,
+        /// The slots.
+        slots: SlotSet,
+        /// Gets the stream.
+        feed: mpsc::Sender<ExportChunk>,
+        /// How much of it is on its way.
+        flow: Arc<flow_control::Flow>,
+        /// Gets the number of keys and how values are written, or why there are none.
+        reply: mpsc::Sender<Result<(u64, Limits), String>>,
+    },
+    /// There is room for more of the stream.
+    Look,
+    /// Serve the job's slots no longer.
+    Close {
+        /// Number of the job.
+        job: u64,
+    },
+    /// Serve them again; the stream goes on.
+    Open {
+        /// Number of the job.
+        job: u64,
+        /// Slots that a former life of this node has closed.
+        slots: SlotSet,
+    },
+    /// The job needs nothing more.
+    End {
+        /// Number of the job.
+        job: u64,
+    },
+    /// A former life has said that another node may take these slots: they are not served before
+    /// [`KeyRequest::Open`].
+    Hold(SlotSet),
+    /// Whether the replicas know that another node may claim these slots.
+    WhoHeard {
+        /// The slots.
+        slots: SlotSet,
+        /// Gets the answer.
+        reply: mpsc::Sender<ReplicaAcks>,
+    },
+    /// How many keys must go until these slots are empty; 0 on a replica, whose primary knows.
+    Count {
+        /// The slots.
+        slots: SlotSet,
+        /// Gets the number.
+        reply: mpsc::Sender<u64>,
+    },
+    /// The cluster's answer to a claim on slots that came on that connection.
+    Claimed {
+        /// The connection.
+        client: ClientId,
+        /// Whether the claim stands.
+        result: Result<(), String>,
+    },
+    /// A step of `HOLDFAST MOVEKEYS`.
+    Drain(DrainRequest),
+    /// A MIGRATE came to its end.
+    Delivered {
+        /// The lock.
+        lock: u64,
+        /// Places of the keys to delete.
+        arrived: Vec<usize>,
+        /// The client's reply.
+        token: AnswerToken,
+        /// An error, or OK.
+        result: Result<(), String>,
+        /// The connection, when it can be used again.
+        connection: Option<IdleConnection>,
+    },
+}
+
+/// A connection of MIGRATE that can be used again.
+pub struct IdleConnection(pub(crate) peer::Target, pub(crate) Box<peer::Peer>);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Option<Result<MigrationCommand, String>> {
+        MigrationCommand::parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn several_ranges_and_several_targets_fit_in_one_order() {
+        let (a, b) = ("aa".repeat(20), "bb".repeat(20));
+        let line = format!("MIGRATESLOTS SLOTSRANGE 0 5 8 9 NODE {a} slotsrange 6 6 node {b}");
+        let Some(Ok(MigrationCommand::Start(parts))) = read(&line) else {
+            panic!("{:?}", read(&line))
+        };
+        assert_eq!(parts[0].0.ranges(), [(0, 5), (8, 9)]);
+        assert_eq!(parts[1].0.ranges(), [(6, 6)]);
+        assert_eq!(parts[1].1.to_string(), b);
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_refused() {
+        let a = "aa".repeat(20);
+        for line in [
+            "migrateslots".to_owned(),
+            "migrateslots SLOTSRANGE 0 5".to_owned(),
+            format!("migrateslots SLOTSRANGE NODE {a}"),
+            format!("migrateslots SLOTSRANGE 0 NODE {a}"),
+            format!("migrateslots SLOTSRANGE 5 0 NODE {a}"),
+            format!("migrateslots SLOTSRANGE 0 16384 NODE {a}"),
+            format!("migrateslots SLOTSRANGE 0 5 NODE {a} SLOTSRANGE 5 6 NODE {a}"),
+            format!("migrateslots SLOTSRANGE 0 5 NODE {a} more"),
+            "migrateslots SLOTSRANGE 0 5 NODE xyz".to_owned(),
+            "getslotmigrations now".to_owned(),
+        ] {
+            assert!(matches!(read(&line), Some(Err(_))), "{line}");
+        }
+        assert_eq!(read("cancelslotmigrations"), Some(Ok(MigrationCommand::Cancel)));
+        assert_eq!(read("nodes"), None);
+    }
+}
+
+/// Who has heard that slots may be claimed by another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaAcks {
+    /// Every replica that could take this node's place.
+    ByAll,
+    /// One of them is just getting a copy, and hears it then.
+    BySomeSoon,
+    /// One of them is alive and does not follow this node: this one, if it is known which.
+    NotByAll(Option<NodeId>),
+}
+
+/// What the job's thread gets, in the order in which the target must have it.
+#[derive(Debug)]
+pub enum ExportChunk {
+    /// Keys with their values.
+    Keys(Vec<SnapshotEntry>, usize),
+    /// Small keys that commands have read. They come as often as clients like, and so count as
+    /// changes: as keys they could keep the walk at rest for ever.
+    Read(Vec<SnapshotEntry>, usize),
+    /// Effects of the log, as requests.
+    Effects(usize, Vec<u8>),
+    /// The source's function libraries, at the start and whenever they change.
+    Libraries(Libraries),
+    /// Every key of the cut has been sent.
+    Walked,
+    /// The slots are closed: no effect follows.
+    Last,
+    /// What was sent is worth nothing any more.
+    Spoilt(&'static str),
+}
+
+/// The code of libraries, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Libraries(pub(crate) BTreeMap<String, Arc<[u8]>>);
+
+impl Libraries {
+    /// Reads the RESP2 reply of `FUNCTION LIST WITHCODE`.
+    pub(crate) fn parse(reply: &Value) -> Option<Self> {
+        let library = |entry: &Value| {
+            let (fields, _) = entry.as_array()?.as_chunks::<2>();
+            let field = |wanted: &[u8]| {
+                fields.iter().find(|[name, _]| name.as_bytes() == Some(wanted))?[1].as_bytes()
+            };
+            let name = String::from_utf8_lossy(field(b"library_name")?).into_owned();
+            Some((name, Arc::from(field(b"library_code")?)))
+        };
+        reply.as_array()?.iter().map(library).collect::<Option<_>>().map(Self)
+    }
+}
+
+/// Keys that are locked until [`DrainRequest::Finish`].
+pub struct DrainBatch {
+    pub(crate) lock: u64,
+    pub(crate) keys: Vec<PackedKey>,
+    /// Suspects that no longer exist here.
+    pub(crate) deleted: Vec<Vec<u8>>,
+}
+
+/// What the thread asks of the core.
+pub enum DrainRequest {
+    /// Lock and pack the next keys of these slots.
+    Take {
+        /// The slots; those that are not MIGRATING to the target are skipped.
+        slots: SlotSet,
+        /// Who imports them.
+        target: NodeId,
+        /// Gets the batch; none when no key can be moved now.
+        reply: Sender<Option<DrainBatch>>,
+    },
+    /// Unlock a batch.
+    Finish {
+        /// Its lock.
+        lock: u64,
+        /// The number of its keys. Even after a failure, the target may have any of them.
+        count: usize,
+        /// They are replicated there, and can be deleted here.
+        is_safe: bool,
+    },
+}

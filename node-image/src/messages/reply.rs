@@ -1,0 +1,49 @@
+//! Error replies, and the token of a reply that is sent later. Any thread can produce them.
+
+use std::borrow::Cow;
+
+/// Names a reply that comes later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct AnswerToken(pub u64);
+
+/// A client's mistake, or a refusal: the text of an error reply, its code first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommandError(pub Cow<'static, str>);
+
+impl CommandError {
+    /// The key holds another type.
+    pub const WRONG_TYPE: Self =
+        Self::new("WRONGTYPE Operation against a key holding the wrong kind of value");
+    /// More is counted against `maxmemory` than it allows, and nothing may go.
+    pub const OOM: Self = Self::new("OOM command not allowed when used memory > 'maxmemory'.");
+    /// Words that do not make sense together.
+    pub const SYNTAX: Self = Self::new("ERR syntax error");
+    /// Not a number, or one beyond 64 bits.
+    pub const NOT_AN_INTEGER: Self = Self::new("ERR value is not an integer or out of range");
+    /// Not a floating point number.
+    pub const NOT_A_FLOAT: Self = Self::new("ERR value is not a valid float");
+    /// RENAME, OBJECT, LSET on nothing.
+    pub const NO_SUCH_KEY: Self = Self::new("ERR no such key");
+    /// A list has no such place.
+    pub const INDEX_OUT_OF_RANGE: Self = Self::new("ERR index out of range");
+
+    /// An error with a fixed text.
+    pub const fn new(text: &'static str) -> Self {
+        CommandError(Cow::Borrowed(text))
+    }
+
+    /// An error with a text made for the occasion.
+    pub fn text(text: impl Into<String>) -> Self {
+        CommandError(Cow::Owned(text.into()))
+    }
+
+    /// `ERR wrong number of arguments for 'name' command`; a subcommand is `container|name`.
+    pub fn wrong_arity(name: &str) -> Self {
+        Self::text(format!("ERR wrong number of arguments for '{name}' command"))
+    }
+
+    /// The whole text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}

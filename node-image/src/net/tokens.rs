@@ -1,0 +1,17 @@
+//! The poll tokens of the command thread's event loop, by owner.
+
+use std::ops::Range;
+
+use mio::Token;
+
+/// Token of the mailbox's waker.
+pub const MAILBOX: Token = Token(0);
+
+/// Tokens of listeners.
+pub(crate) const LISTENERS: Range<usize> = 1..0x100;
+
+/// Tokens that [`crate::engine::replication`] may use; their events go to `replication::on_ready`.
+pub const REPLICATION_TOKENS: Range<usize> = 0x100..0x200;
+
+/// The first client's token.
+pub(crate) const CLIENT_TOKENS: usize = 0x1000;
