@@ -12,7 +12,7 @@ pub mod kinds;
 pub mod logging;
 pub mod open_files;
 pub mod renamed;
-pub(crate) mod secrets;
+pub mod secrets;
 pub mod table;
 
 use std::path::PathBuf;

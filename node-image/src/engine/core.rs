@@ -184,14 +184,14 @@ impl Core {
     pub fn with_commands(parts: Parts, commands: &'static CommandTable) -> Self {
         let config = parts.shared.config.load_full();
         let mut clients = Clients::default();
-        let primary_client = clients.add(ClientKind::Primary, None, parts.now_ms);
-        let loader_client = clients.add(ClientKind::Loader, None, parts.now_ms);
         let mut core = Core {
             commands,
             store: parts.store,
             log: EffectLog::new(config.size(Name::ReplBacklogSize)),
             unit: Unit::default(),
             acl: acl::Acl::default(),
+            primary_client: clients.add(ClientKind::Primary, None, parts.now_ms),
+            loader_client: clients.add(ClientKind::Loader, None, parts.now_ms),
             clients,
             blocked: BlockedClients::default(),
             watched: Watched::default(),
@@ -242,8 +242,6 @@ impl Core {
             to_resume: Vec::new(),
             to_read: BTreeSet::new(),
             paused: Vec::new(),
-            primary_client,
-            loader_client,
             answers: HashMap::new(),
             next_answer: 0,
             shared: parts.shared,

@@ -14,12 +14,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use cap::Cap;
-use holdfast_node::acl::RuleError;
 use holdfast_node::config::{Config, table};
-use holdfast_node::core::{Core, Parts};
-use holdfast_node::event_loop::EventLoop;
-use holdfast_node::messages::{ToBus, ToDisk, mailbox};
-use holdfast_node::shared::Shared;
+use holdfast_node::disk::ToDisk;
+use holdfast_node::engine::acl::RuleError;
+use holdfast_node::engine::core::{Core, Parts};
+use holdfast_node::messages::bus::ToBus;
+use holdfast_node::messages::mailbox;
+use holdfast_node::messages::shared::Shared;
+use holdfast_node::server::EventLoop;
 use holdfast_store::limits::HashSeed;
 use holdfast_store::store::{Store, StoreConfig};
 use holdfast_wire::id::BootId;
@@ -67,7 +69,8 @@ impl Node {
             let directive = table::find(name).expect("the directive exists");
             config.set(directive, &[value]).expect("the value fits");
         }
-        let log = holdfast_node::logging::start(&config).expect("a log that writes nothing");
+        let log =
+            holdfast_node::config::logging::start(&config).expect("a log that writes nothing");
         let store = StoreConfig { databases: 4, cluster: false, seed: HashSeed([7; 16]) };
         let config = Arc::new(config);
         let shared = Shared::new(config, BootId([1; 16]), "0".repeat(40), 0, log);
@@ -76,7 +79,7 @@ impl Node {
         let (to_core, core_mailbox) = mailbox(None);
         let (to_bus, bus_mailbox) = mailbox(None);
         let (to_disk, disk_mailbox) = mailbox(None);
-        let mut core = Core::new(Parts {
+        let parts = Parts {
             shared: Arc::new(shared),
             store: Store::new(store),
             to_bus,
@@ -84,15 +87,16 @@ impl Node {
             to_core,
             registry,
             now_ms: 1,
-        });
+        };
+        let mut core = Core::with_commands(parts, holdfast_node::commands::table::get());
         core.shared.set_boot(holdfast_wire::state::BootState::Ready);
         let mut user = (*core.acl.default_user().as_ref()).clone();
         for rule in REFUSED.split(|byte| *byte == b' ').filter(|rule| !rule.is_empty()) {
             // What does not exist needs no rule.
-            let applied = user.apply(rule, true);
+            let applied = user.apply_rule(core.commands, rule, true);
             assert!(matches!(applied, Ok(()) | Err(RuleError::UnknownCommand)), "{applied:?}");
         }
-        holdfast_node::acl::put(&mut core, user);
+        holdfast_node::engine::acl::put(&mut core, user);
         let event_loop = EventLoop::new(poll, core_mailbox);
         Node { core, event_loop, _to_bus: bus_mailbox, _to_disk: disk_mailbox }
     }

@@ -4,8 +4,8 @@
 //! Not known here: what a command does with them.
 
 use arbitrary::{Result, Unstructured};
-use holdfast_node::commands::spec::{Begin, Command, Find};
 use holdfast_node::commands::table;
+use holdfast_node::engine::dispatch::spec::{Begin, Command, Find};
 
 /// Requests in one input.
 pub const REQUESTS_MAX: usize = 40;

@@ -1,14 +1,14 @@
 //! Rules of ACL SETUSER: what is taken can be shown, and what is shown gives the same rights.
 #![no_main]
 
-use holdfast_node::acl::{User, joined_selectors};
 use holdfast_node::commands::table;
+use holdfast_node::engine::acl::{User, joined_selectors};
 use libfuzzer_sys::fuzz_target;
 
 fn made_of(rules: &[Vec<u8>]) -> User {
     let mut user = User::new(b"u", false);
     for rule in rules {
-        let _ = user.apply(rule, false);
+        let _ = user.apply_rule(table::get(), rule, false);
     }
     user
 }
@@ -32,7 +32,7 @@ fuzz_target!(|text: &[u8]| {
     let shown = joined_selectors(&shown).expect("what is shown is well formed");
     let mut again = User::new(b"u", false);
     for rule in &shown {
-        let taken = again.apply(rule, false);
+        let taken = again.apply_rule(table::get(), rule, false);
         let line = String::from_utf8_lossy(&line);
         assert_eq!(taken, Ok(()), "{} of {line}", String::from_utf8_lossy(rule));
     }

@@ -5,7 +5,7 @@
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use holdfast_node::aof::load::{LoadError, LoadOptions, Loaded, Loader};
+use holdfast_node::disk::load::{LoadError, LoadOptions, Loaded, Loader};
 use holdfast_store::aof::batch::{BatchLine, StreamNames};
 use holdfast_store::{HashSeed, Limits};
 use libfuzzer_sys::fuzz_target;

@@ -9,5 +9,6 @@ mod form;
 mod imports;
 mod layers;
 mod licences;
+mod node_layers;
 mod operator_stages;
 mod sources;
