@@ -10,16 +10,18 @@ import hashlib
 import multiprocessing
 import sys
 import time
+from collections.abc import Callable
+from typing import Any
 
 import redis
-from redis.cluster import RedisCluster
+from redis.cluster import ClusterPipeline, RedisCluster
 
 BATCH = 2000
 # Of the numbers, each by a process of its own: the client takes more time than the cluster.
 PARTS = 2
 
 
-def expected(number):
+def expected(number: int) -> tuple[str, str, Any]:
     """The key and value of a number: strings, hashes and lists, short and long, in turn."""
     key = f"m:{number}"
     kind = number % 4
@@ -32,7 +34,7 @@ def expected(number):
     return key, "list", [f"{number}-{i}" for i in range(1 + number % 5)]
 
 
-def write(pipe, key, kind, value):
+def write(pipe: ClusterPipeline, key: str, kind: str, value: Any) -> None:
     if kind == "string":
         pipe.set(key, value)
     elif kind == "hash":
@@ -42,7 +44,7 @@ def write(pipe, key, kind, value):
         pipe.rpush(key, *value)
 
 
-def read(pipe, key, kind):
+def read(pipe: ClusterPipeline, key: str, kind: str) -> None:
     if kind == "string":
         pipe.get(key)
     elif kind == "hash":
@@ -51,13 +53,13 @@ def read(pipe, key, kind):
         pipe.lrange(key, 0, -1)
 
 
-def canonical(key, value):
+def canonical(key: str, value: object) -> bytes:
     if isinstance(value, dict):
         value = sorted(value.items())
     return f"{key}={value!r}\n".encode()
 
 
-def execute(build):
+def execute(build: Callable[[], ClusterPipeline]) -> list[Any]:
     """A pipeline run once more from the start when it fails half-way: each command is idempotent."""
     for attempt in range(20):
         try:
@@ -69,14 +71,14 @@ def execute(build):
     raise SystemExit("the cluster did not answer twenty attempts")
 
 
-def part(verb, host, password, first, last):
+def part(verb: str, host: str, password: str, first: int, last: int) -> str:
     """Fills or checks the numbers from first up to last, and gives the checksum of them."""
     client = RedisCluster(host=host, port=6379, password=password, decode_responses=True)
     digest = hashlib.sha256()
     for start in range(first, last, BATCH):
         batch = [expected(number) for number in range(start, min(start + BATCH, last))]
 
-        def build():
+        def build() -> ClusterPipeline:
             pipe = client.pipeline()
             for key, kind, value in batch:
                 write(pipe, key, kind, value) if verb == "fill" else read(pipe, key, kind)
@@ -89,7 +91,7 @@ def part(verb, host, password, first, last):
     return digest.hexdigest()
 
 
-def main():
+def main() -> None:
     verb, host, password, count = sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])
     bounds = [count * i // PARTS for i in range(PARTS + 1)]
     parts = [(verb, host, password, *pair) for pair in zip(bounds, bounds[1:])]

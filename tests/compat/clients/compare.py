@@ -15,7 +15,7 @@ output, reference, excused_file, skips_file, report = sys.argv[1:6]
 reference = json.load(open(reference))
 
 
-def excuses(path):
+def excuses(path: str) -> dict[str, str]:
     found = {}
     for line in open(path):
         name, _, reason = line.partition("#")
@@ -26,7 +26,9 @@ def excuses(path):
 
 library, counts, failed = "", {}, {}
 for line in open(output):
-    if m := re.match(r"(\S+) \S+ \(its own suite\): (\d+) passed, (\d+) failed, (\d+) skipped", line):
+    if m := re.match(
+        r"(\S+) \S+ \(its own suite\): (\d+) passed, (\d+) failed, (\d+) skipped", line
+    ):
         library = m[1]
         counts[library] = tuple(map(int, m.groups()[1:]))
     elif m := re.match(r"  fail (.*)", line):
@@ -37,8 +39,10 @@ for line in open(output):
 excused, used, wrong = excuses(excused_file), set(), []
 for library, (passed, failing, skipped) in counts.items():
     known = reference[library]
-    print(f"{library}: {passed} passed, {failing} failed, {skipped} skipped; Redis 7.0.15: "
-          f"{known['passed']}, {known['failed']}, {known['skipped']}")
+    print(
+        f"{library}: {passed} passed, {failing} failed, {skipped} skipped; Redis 7.0.15: "
+        f"{known['passed']}, {known['failed']}, {known['skipped']}"
+    )
     for name in failed.get(library, []):
         if name in known["failing"]:
             continue
@@ -54,14 +58,18 @@ if not counts:
 
 if "redis-py" in counts:
     cases = ET.parse(report).iter("testcase")
-    skipped = {f"{c.get('classname')}.{c.get('name')}" for c in cases if c.find("skipped") is not None}
+    skipped = {
+        f"{c.get('classname')}.{c.get('name')}" for c in cases if c.find("skipped") is not None
+    }
     if os.environ.get("RECORD"):
         open(skips_file, "w").write("".join(f"{name}\n" for name in sorted(skipped)))
     else:
         on_reference = set(open(skips_file).read().split("\n"))
         more = sorted(skipped - on_reference)
-        print(f"redis-py: {len(on_reference - skipped) - 1} tests run here that are skipped on the "
-              f"reference, {len(more)} the other way round")
+        print(
+            f"redis-py: {len(on_reference - skipped) - 1} tests run here that are skipped on the "
+            f"reference, {len(more)} the other way round"
+        )
         wrong += [f"redis-py: {name} is skipped here" for name in more if name not in excused]
         used |= set(more) & set(excused)
         wrong += [f"{name} passes: take it off the excused" for name in sorted(set(excused) - used)]

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+from typing import Any
 
 import redis
 from redis.cluster import ClusterNode, LoadBalancingStrategy, RedisCluster
@@ -17,20 +18,25 @@ from redis.cluster import ClusterNode, LoadBalancingStrategy, RedisCluster
 BASE, CERTS, CERTIFICATE = int(sys.argv[1]), sys.argv[2], sys.argv[3]
 
 
-def tls(name="alice"):
-    return dict(ssl=True, ssl_ca_certs=f"{CERTS}/ca.crt", ssl_certfile=f"{CERTS}/{name}.crt",
-                ssl_keyfile=f"{CERTS}/{name}.key", ssl_check_hostname=True)
+def tls(name: str = "alice") -> dict[str, Any]:
+    return dict(
+        ssl=True,
+        ssl_ca_certs=f"{CERTS}/ca.crt",
+        ssl_certfile=f"{CERTS}/{name}.crt",
+        ssl_keyfile=f"{CERTS}/{name}.key",
+        ssl_check_hostname=True,
+    )
 
 
-def cluster(**more):
+def cluster(**more: Any) -> RedisCluster:
     return RedisCluster(startup_nodes=[ClusterNode("localhost", BASE)], **tls(), **more)
 
 
-def node(port, name="alice", **more):
+def node(port: int, name: str = "alice", **more: Any) -> redis.Redis:
     return redis.Redis(host="localhost", port=port, decode_responses=True, **tls(name), **more)
 
 
-def users():
+def users() -> None:
     assert node(BASE).acl_whoami() == "alice"
     try:
         node(BASE, "nobody", retry=None).ping()
@@ -46,7 +52,7 @@ def users():
     assert int(node(BASE).info("stats")["acl_access_denied_tls_cert"]) >= 1
 
 
-def keys():
+def keys() -> None:
     rc = cluster()
     for n in range(300):
         assert rc.set(f"key:{n}", n)
@@ -56,7 +62,7 @@ def keys():
     assert rc.set("big", big) and rc.get("big") == big
 
 
-def pipelines():
+def pipelines() -> None:
     rc = cluster()
     with rc.pipeline() as pipe:
         for n in range(500):
@@ -67,14 +73,14 @@ def pipelines():
         assert pipe.execute()[-1] == b"2"
 
 
-def scripts_and_scans():
+def scripts_and_scans() -> None:
     rc = cluster()
     assert rc.eval("return redis.call('incrby', KEYS[1], ARGV[1])", 1, "n", 5) == 5
     rc.mset_nonatomic({f"scan:{n}": n for n in range(200)})
     assert len(set(rc.scan_iter("scan:*"))) == 200
 
 
-def messages():
+def messages() -> None:
     rc = cluster()
     listener = rc.pubsub()
     listener.subscribe("channel")
@@ -101,7 +107,7 @@ def messages():
     raise AssertionError("no message of the shard came")
 
 
-def redirections():
+def redirections() -> None:
     """A slot moves under the client: ASK, then MOVED, each to a port that speaks TLS."""
     rc = cluster()
     slot = rc.keyslot("{m}1")
@@ -113,17 +119,39 @@ def redirections():
     source_id, target_id = source.cluster("MYID"), target.cluster("MYID")
     target.cluster("SETSLOT", slot, "IMPORTING", source_id)
     source.cluster("SETSLOT", slot, "MIGRATING", target_id)
-    source.execute_command("MIGRATE", "127.0.0.1", other.port, "", 0, 5000, "AUTH2", "node", "any", "KEYS",
-                           *[f"{{m}}{n}" for n in range(10)])
+    source.execute_command(
+        "MIGRATE",
+        "127.0.0.1",
+        other.port,
+        "",
+        0,
+        5000,
+        "AUTH2",
+        "node",
+        "any",
+        "KEYS",
+        *[f"{{m}}{n}" for n in range(10)],
+    )
     assert all(rc.get(f"{{m}}{n}") == b"%d" % n for n in range(20)), "while it moves"
-    source.execute_command("MIGRATE", "127.0.0.1", other.port, "", 0, 5000, "AUTH2", "node", "any", "KEYS",
-                           *[f"{{m}}{n}" for n in range(10, 20)])
+    source.execute_command(
+        "MIGRATE",
+        "127.0.0.1",
+        other.port,
+        "",
+        0,
+        5000,
+        "AUTH2",
+        "node",
+        "any",
+        "KEYS",
+        *[f"{{m}}{n}" for n in range(10, 20)],
+    )
     for conn in (target, source):
         conn.cluster("SETSLOT", slot, "NODE", target_id)
     assert all(rc.get(f"{{m}}{n}") == b"%d" % n for n in range(20)), "when it has moved"
 
 
-def failover():
+def failover() -> None:
     rc = cluster(load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN)
     assert rc.get("key:1") == b"1"
     replica = rc.get_replicas()[0]
@@ -137,7 +165,7 @@ def failover():
         assert fresh.set(f"key:{n}", n)
 
 
-def serial(port):
+def serial(port: int) -> str:
     """The serial number of the certificate that a new connection sees."""
     context = ssl.create_default_context(cafile=f"{CERTS}/ca.crt")
     context.load_cert_chain(f"{CERTS}/alice.crt", f"{CERTS}/alice.key")
@@ -146,11 +174,15 @@ def serial(port):
             return secured.getpeercert()["serialNumber"]
 
 
-def renewal():
+def renewal() -> None:
     counts, failures, stop = {"kept": 0, "new": 0}, [], threading.Event()
 
-    def load(kind):
-        rc = cluster(retry=redis.retry.Retry(redis.backoff.NoBackoff(), 0)) if kind == "kept" else None
+    def load(kind: str) -> None:
+        rc = (
+            cluster(retry=redis.retry.Retry(redis.backoff.NoBackoff(), 0))
+            if kind == "kept"
+            else None
+        )
         n = 0
         while not stop.is_set():
             try:
@@ -184,9 +216,12 @@ def renewal():
     for thread in threads:
         thread.join()
     revisions = {node(BASE + at).info("server")["tls_revision"] for at in range(6)}
-    print(f"   {counts['kept']} requests by kept connections, {counts['new']} by new ones, "
-          f"{len(failures)} failed; three new certificates were shown by all six nodes after "
-          f"{', '.join(f'{s:.1f} s' for s in shown)}; tls_revision {revisions}", flush=True)
+    print(
+        f"   {counts['kept']} requests by kept connections, {counts['new']} by new ones, "
+        f"{len(failures)} failed; three new certificates were shown by all six nodes after "
+        f"{', '.join(f'{s:.1f} s' for s in shown)}; tls_revision {revisions}",
+        flush=True,
+    )
     assert not failures, failures[:5]
 
 

@@ -1,0 +1,1 @@
+"""Code shared by the suite runners in the parent directory."""
