@@ -1,108 +1,19 @@
-//! A small blocking client for tests: one connection, and a cluster client that follows MOVED,
-//! ASK and TRYAGAIN.
+//! A cluster client that follows MOVED, ASK and TRYAGAIN, and a writer that uses it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use holdfast_wire::resp::{Value, request};
+pub(crate) use holdfast_testkit::{Connection, text};
+use holdfast_wire::resp::Value;
 use holdfast_wire::slot::key_slot;
 
-/// One connection.
-pub(crate) struct Connection {
-    reader: BufReader<TcpStream>,
-}
-
-impl Connection {
-    pub(crate) fn open(port: u16) -> io::Result<Self> {
-        Self::open_for(port, Duration::from_secs(5))
-    }
-
-    pub(crate) fn open_for(port: u16, patience: Duration) -> io::Result<Self> {
-        let address = ([127, 0, 0, 1], port).into();
-        let stream = TcpStream::connect_timeout(&address, patience)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(patience))?;
-        stream.set_write_timeout(Some(patience))?;
-        Ok(Self { reader: BufReader::new(stream) })
-    }
-
-    pub(crate) fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> io::Result<Value> {
-        self.reader.get_mut().write_all(&request::encode(args))?;
-        read_value(&mut self.reader)
-    }
-
-    /// Sends a request without waiting for its reply.
-    pub(crate) fn send(&mut self, words: &str) {
-        let args: Vec<&str> = words.split_whitespace().collect();
-        self.reader.get_mut().write_all(&request::encode(&args)).unwrap();
-    }
-
-    /// What comes next, as text.
-    pub(crate) fn next(&mut self) -> String {
-        read_value(&mut self.reader).map_or_else(|error| format!("!{error}"), |v| text(&v))
-    }
-
-    /// The reply as text: a bulk string, a status, a number or an error with its dash.
-    pub(crate) fn text(&mut self, words: &str) -> String {
-        let args: Vec<&str> = words.split_whitespace().collect();
-        match self.call(&args) {
-            Ok(value) => text(&value),
-            Err(error) => format!("!{error}"),
-        }
-    }
-}
-
-/// A reply as one line for comparison.
-pub(crate) fn text(value: &Value) -> String {
-    let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match value {
-        Value::Simple(bytes) | Value::Bulk(bytes) => lossy(bytes),
-        Value::Error(bytes) => format!("-{}", lossy(bytes)),
-        Value::Integer(n) => n.to_string(),
-        Value::Null => "(nil)".to_owned(),
-        Value::Array(items) => {
-            format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(", "))
-        }
-        other => format!("{other:?}"),
-    }
-}
-
-fn read_value(reader: &mut impl BufRead) -> io::Result<Value> {
-    let mut line = Vec::new();
-    if reader.read_until(b'\n', &mut line)? == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    line.truncate(line.len().saturating_sub(2));
-    let rest = line[1..].to_vec();
-    let number = || -> io::Result<i64> {
-        let text = std::str::from_utf8(&rest).map_err(io::Error::other)?;
-        text.parse().map_err(io::Error::other)
-    };
-    Ok(match line[0] {
-        b'+' => Value::Simple(rest),
-        b'-' => Value::Error(rest),
-        b':' => Value::Integer(number()?),
-        b'$' | b'*' if number()? < 0 => Value::Null,
-        b'$' => {
-            let mut bytes = vec![0; number()? as usize + 2];
-            reader.read_exact(&mut bytes)?;
-            bytes.truncate(bytes.len() - 2);
-            Value::Bulk(bytes)
-        }
-        b'*' => {
-            let mut items = Vec::new();
-            for _ in 0..number()? {
-                items.push(read_value(reader)?);
-            }
-            Value::Array(items)
-        }
-        other => return Err(io::Error::other(format!("a reply that begins with {other}"))),
-    })
+/// Connects with a short timeout, because these tests stop nodes on purpose.
+pub(crate) fn connect(port: u16) -> io::Result<Connection> {
+    Connection::open_for(port, Duration::from_secs(5))
 }
 
 /// A client of the whole cluster. It begins at any of `ports` and learns the rest by redirection.
@@ -124,9 +35,9 @@ impl ClusterClient {
     pub(crate) fn call<A: AsRef<[u8]>>(
         &mut self,
         args: &[A],
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Value> {
-        let until = Instant::now() + patience;
+        let until = Instant::now() + timeout;
         let slot = key_slot(args[1].as_ref()).0;
         let mut port = *self.owners.get(&slot).unwrap_or(&self.ports[slot as usize % 3]);
         let mut asking = false;
@@ -178,16 +89,16 @@ impl ClusterClient {
     ) -> io::Result<Option<Value>> {
         let connection = match self.connections.entry(port) {
             Entry::Occupied(open) => open.into_mut(),
-            Entry::Vacant(place) => match Connection::open(port) {
+            Entry::Vacant(place) => match connect(port) {
                 Ok(connection) => place.insert(connection),
                 Err(_) => return Ok(None),
             },
         };
         let answer = (|| {
             if asking {
-                connection.call(&["ASKING"])?;
+                connection.request(&["ASKING"])?;
             }
-            connection.call(args)
+            connection.request(args)
         })();
         if answer.is_err() {
             self.connections.remove(&port);

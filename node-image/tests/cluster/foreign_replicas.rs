@@ -63,16 +63,19 @@ fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn the_source_binds_its_own_replica_although_an_outsider_follows_it() {
     slots_wait_for_the_replica_of(0, "b");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn an_outsider_does_not_stand_in_for_the_replica_of_the_target() {
     slots_wait_for_the_replica_of(2, "a");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0 and Valkey 9"]
 fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
     let allow = ["--cluster-allow-foreign-nodes", "yes"];
     let cluster = Cluster::create(3, 0, &[EXTRA, SETTINGS, &allow[..]].concat());
@@ -83,7 +86,7 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
     let valkey = Server::valkey(&primary.dir, &strict);
     let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", primary.port, primary.bus_port);
     let replicate = format!("CLUSTER REPLICATE {}", primary.id());
-    for stock in valkey.iter().chain([&redis]) {
+    for stock in [&valkey, &redis] {
         assert_eq!(stock.ask(&meet), "OK");
         until("it follows", || (stock.ask(&replicate) == "OK").then_some(()));
         wait_online(primary, stock);
@@ -95,13 +98,14 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
         order(&cluster, from, to);
         wait_job(&cluster, from);
     }
-    for stock in valkey.iter().chain([&redis]) {
+    for stock in [&valkey, &redis] {
         assert!(primary.ask("HOLDFAST REPLICAS").contains(&format!("port={},", stock.port)));
         assert!(!stock.log().contains("CRITICAL"), "{}", stock.log());
     }
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn an_outsider_is_no_successor_but_is_waited_for_at_shutdown() {
     let mut cluster = Cluster::create(3, 0, &[SETTINGS, &["--shutdown-timeout", "1"]].concat());
     let outsider = outsider(&cluster.nodes[0]);

@@ -3,15 +3,44 @@
 use crate::client::{Connection, text};
 use crate::nodes::{Cluster, Server, redis_cli, until};
 
-#[test]
-fn redis_cli_makes_a_cluster_of_three_and_finds_it_in_order() {
-    let cluster = Cluster::create(3, 0, &[]);
-    let check = redis_cli(
-        &["--cluster", "check", &format!("127.0.0.1:{}", cluster.nodes[1].port)].map(str::to_owned),
-    );
-    let said = String::from_utf8_lossy(&check.stdout).into_owned();
-    assert!(check.status.success(), "{said}");
+fn create_with_redis_cli(replicas: usize) -> Cluster {
+    let count = 3 * (1 + replicas);
+    let cluster = Cluster::unjoined(|root| (0..count).map(|_| Server::node(root, &[])).collect());
+    let run = |line: String| {
+        let done = redis_cli(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let said = String::from_utf8_lossy(&done.stdout).into_owned();
+        assert!(done.status.success(), "{said}");
+        said
+    };
+    let all: Vec<String> = cluster.ports().iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    let options = format!("--cluster-replicas {replicas} --cluster-yes");
+    let said = run(format!("--cluster create {} {options}", all.join(" ")));
+    assert!(said.contains("[OK] All 16384 slots covered."), "{said}");
+    cluster.wait_ok();
+    let said = run(format!("--cluster check {}", all[1]));
     assert!(said.contains("[OK] All nodes agree about slots configuration."), "{said}");
+    cluster
+}
+
+#[test]
+#[ignore = "needs redis-cli"]
+fn redis_cli_makes_a_cluster_of_three_and_finds_it_in_order() {
+    assert_three_connected_primaries(&create_with_redis_cli(0));
+}
+
+#[test]
+#[ignore = "needs redis-cli"]
+fn redis_cli_makes_a_cluster_with_replicas() {
+    let cluster = create_with_redis_cli(1);
+    assert_eq!(cluster.nodes.iter().filter(|node| node.state().link_up).count(), 3);
+}
+
+#[test]
+fn three_nodes_that_meet_form_a_cluster() {
+    assert_three_connected_primaries(&Cluster::create(3, 0, &[]));
+}
+
+fn assert_three_connected_primaries(cluster: &Cluster) {
     for node in &cluster.nodes {
         assert_eq!(node.info("cluster_slots_assigned"), "16384");
         assert_eq!(node.info("cluster_known_nodes"), "3");
@@ -26,7 +55,7 @@ fn redis_cli_makes_a_cluster_of_three_and_finds_it_in_order() {
 #[test]
 fn a_key_is_served_by_its_owner_and_by_nobody_else() {
     let cluster = Cluster::create(3, 0, &[]);
-    // "foo" lies in slot 12182, which redis-cli gives to the last of three.
+    // "foo" lies in slot 12182, which belongs to the last of three.
     let answers: Vec<String> = cluster.nodes.iter().map(|node| node.ask("SET foo bar")).collect();
     let moved = format!("-MOVED 12182 127.0.0.1:{}", cluster.nodes[2].port);
     assert_eq!(answers, [moved.clone(), moved, "OK".to_owned()]);
@@ -45,7 +74,7 @@ fn all_nodes_give_the_same_slots_and_the_state_agrees_with_them() {
     let cluster = Cluster::create(3, 0, &[]);
     let mut views = Vec::new();
     for node in &cluster.nodes {
-        let reply = Connection::open(node.port).unwrap().call(&["CLUSTER", "SLOTS"]).unwrap();
+        let reply = Connection::open(node.port).unwrap().request(&["CLUSTER", "SLOTS"]).unwrap();
         views.push(text(&reply));
         let state = node.state();
         assert_eq!(state.node_id, node.id());

@@ -12,7 +12,10 @@ fn load(node: &Server, library: &str, function: &str, answer: &str) {
         "#!lua name={library}\nredis.register_function{{function_name='{function}', \
          callback=function() return '{answer}' end, flags={{'no-writes'}}}}"
     );
-    assert_eq!(text(&node.open().call(&["FUNCTION", "LOAD", "REPLACE", &code]).unwrap()), library);
+    assert_eq!(
+        text(&node.open().request(&["FUNCTION", "LOAD", "REPLACE", &code]).unwrap()),
+        library
+    );
 }
 
 fn call(node: &Server, function: &str) -> String {
@@ -90,7 +93,7 @@ fn a_change_of_libraries_waits_while_the_slots_are_closed() {
     assert_eq!(call(source, "function"), "source");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
     wait_job(&cluster, 0);
-    assert_eq!(waiting.next(), "-ERR Library not found");
+    assert_eq!(waiting.read().unwrap(), "-ERR Library not found");
 }
 
 #[test]

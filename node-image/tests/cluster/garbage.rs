@@ -103,7 +103,7 @@ fn a_member_may_send_frames_that_a_stranger_may_not() {
     reader.text("SUBSCRIBE news");
     let message = "m".repeat(8 << 20);
     cluster.nodes[0].ask(&format!("PUBLISH news {message}"));
-    let heard = reader.next();
+    let heard = reader.read().unwrap();
     assert_eq!(
         heard.len(),
         message.len() + "[message, news, ]".len(),

@@ -195,7 +195,7 @@ fn nobody_waits_for_a_target_that_is_busy_when_the_slots_are_to_change_hands() {
     until("its key has moved", || (job(&cluster, 0).1 > 0).then_some(()));
     let longest = std::thread::scope(|scope| {
         let (mut client, lasts) = (target.open(), BUSY.as_micros().to_string());
-        let busy = scope.spawn(move || client.call(&["EVAL", script, "0", &lasts]).unwrap());
+        let busy = scope.spawn(move || client.request(&["EVAL", script, "0", &lasts]).unwrap());
         until("the script runs", || {
             let patience = Duration::from_millis(50);
             let answer = Connection::open_for(target.port, patience).unwrap().text("PING");

@@ -73,10 +73,10 @@ fn a_stream_is_resumed_behind_what_has_run_and_not_at_all_behind_half_a_feed() {
     let (resume, feed) = (format!("HOLDFAST RESUME {job}"), "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n");
     assert!(first.text(&resume).starts_with("-ERR no such"));
     assert_eq!(first.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {job}")), "OK");
-    first.call(&["HOLDFAST", "FEED", feed]).unwrap();
+    first.request(&["HOLDFAST", "FEED", feed]).unwrap();
     assert_eq!(second.text(&resume), format!("1-{:08x}", crc32c::crc32c(feed.as_bytes())));
-    assert!(first.call(&["HOLDFAST", "FEED", feed]).is_err(), "the former link has ended");
-    second.call(&["HOLDFAST", "FEED", &format!("{feed}*1")]).unwrap();
+    assert!(first.request(&["HOLDFAST", "FEED", feed]).is_err(), "the former link has ended");
+    second.request(&["HOLDFAST", "FEED", &format!("{feed}*1")]).unwrap();
     assert!(third.text(&resume).starts_with("-ERR no such"));
 }
 
@@ -87,7 +87,7 @@ fn a_target_with_few_processors_asks_for_a_gentle_pace_for_as_long_as_it_has_cli
     let (mut link, mut client) = (target.open(), target.open());
     assert_eq!(link.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {}", "a".repeat(40))), "OK");
     let stream = "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n";
-    let mut feed = || text(&link.call(&["HOLDFAST", "FEED", stream]).unwrap());
+    let mut feed = || text(&link.request(&["HOLDFAST", "FEED", stream]).unwrap());
     let has_few = std::thread::available_parallelism().unwrap().get() <= 2;
     until("its link is no client to it", || (feed() == "OK").then_some(()));
     until("it has noticed its client", || {

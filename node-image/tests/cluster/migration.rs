@@ -171,7 +171,8 @@ fn a_key_deleted_after_its_copy_was_sent_into_silence_stays_deleted() {
 
 /// A field of the newest job that CLUSTER GETSLOTMIGRATIONS lists.
 fn listed(cluster: &Cluster, node: usize, field: &str) -> Option<String> {
-    let Ok(Value::Array(jobs)) = cluster.nodes[node].open().call(&["CLUSTER", "GETSLOTMIGRATIONS"])
+    let Ok(Value::Array(jobs)) =
+        cluster.nodes[node].open().request(&["CLUSTER", "GETSLOTMIGRATIONS"])
     else {
         panic!("no list");
     };
@@ -244,6 +245,7 @@ fn a_replica_takes_no_slots_and_says_so_at_once() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn redis_cli_reshards_in_the_classic_way_under_writes() {
     let cluster = Cluster::create(3, 0, &[]);
     let ports = cluster.ports();
@@ -375,9 +377,9 @@ fn a_key_that_a_script_wrote_without_naming_it_while_it_moved_stays_here() {
     let mover = std::thread::spawn(move || mover.text(&order));
     target.taken.recv().unwrap();
     let named = ["EVAL", "return redis.call('APPEND', KEYS[1], ARGV[1])", "1", "foo", "!"];
-    let named = std::thread::spawn(move || text(&waiting.call(&named).unwrap()));
+    let named = std::thread::spawn(move || text(&waiting.request(&named).unwrap()));
     let unnamed = ["EVAL", "return redis.call('SET', 'foo', 'new')", "0"];
-    assert_eq!(text(&node.open().call(&unnamed).unwrap()), "OK");
+    assert_eq!(text(&node.open().request(&unnamed).unwrap()), "OK");
     std::thread::sleep(Duration::from_millis(200));
     assert!(!named.is_finished(), "a script that names its key waits");
     assert_eq!(node.ask("GET foo"), "new");

@@ -2,8 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 
+use holdfast_testkit::{Process, TIMEOUT, programs};
 use holdfast_wire::state::BootState;
 
 use crate::client::Connection;
@@ -46,14 +46,12 @@ fn a_second_process_over_the_directory_of_a_node_ends_and_says_why() {
     let mut node = Server::node(root.path(), &[]);
     let (port, bus_port) = (free_port().to_string(), free_port().to_string());
     let dir = node.dir.display().to_string();
-    // `timeout` would end one that runs.
-    let second = Command::new("timeout")
-        .args(["20", env!("CARGO_BIN_EXE_holdfast-node"), "--cluster-enabled", "yes"])
-        .args(["--port", &port, "--cluster-port", &bus_port, "--bind", "127.0.0.1", "--dir", &dir])
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&second.stdout);
-    assert_eq!(second.status.code(), Some(1), "{said}");
+    let mut second = Process::new(programs::node(), root.path());
+    second.add_args(&["--cluster-enabled", "yes", "--port", &port, "--cluster-port", &bus_port]);
+    second.add_args(&["--bind", "127.0.0.1", "--dir", &dir]);
+    second.spawn(&[]).unwrap();
+    let (status, said) = (second.wait_for(TIMEOUT).expect("it exits"), second.log());
+    assert_eq!(status.code(), Some(1), "{said}");
     assert!(said.contains(&format!("over the data directory {dir}")), "{said}");
     // The lock ends with its process, however that ends.
     node.kill();
@@ -146,7 +144,7 @@ fn the_keys_of_a_slot_that_was_lost_go_in_slices_and_on_the_replica_too() {
     for n in 0..200 {
         let mut words = vec!["MSET".to_owned()];
         (0..200).for_each(|m| words.extend([format!("{{foo}}:{n}:{m}"), "value".to_owned()]));
-        connection.call(&words).unwrap();
+        connection.request(&words).unwrap();
     }
     let id = loser.id();
     let replica = cluster.nodes.iter().find(|node| node.state().primary_id == id).unwrap();

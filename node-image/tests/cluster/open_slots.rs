@@ -70,7 +70,7 @@ fn keys_that_migrate_brings_into_an_interrupted_slot_migration_are_not_deleted_w
     until_job_fails(source);
     let mut connection = source.open();
     let port = target.port.to_string();
-    connection.call(&["MIGRATE", "127.0.0.1", &port, "b", "0", "60000"]).unwrap();
+    connection.request(&["MIGRATE", "127.0.0.1", &port, "b", "0", "60000"]).unwrap();
     until_reported(target, "the key is reported", |open| open.misplaced == [SLOT]);
     assert_eq!(target.ask("CLUSTER SETSLOT 3300 STABLE"), "OK");
     let report = until_reported(target, "the slot is closed", |open| open.importing.is_empty());

@@ -8,7 +8,7 @@ fn hears(from: &Server, to: &Server, subscribe: &str, publish: &str) -> String {
     let mut listener = to.open();
     assert!(listener.text(subscribe).starts_with('['), "{subscribe}");
     assert!(!from.ask(publish).starts_with('-'), "{publish}");
-    listener.next()
+    listener.read().unwrap()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_subscription_ends_when_its_slot_moves_away() {
     let id = target.id();
     let answer = source.ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"));
     assert_eq!(answer, "OK");
-    assert_eq!(listener.next(), "[sunsubscribe, news, 0]");
+    assert_eq!(listener.read().unwrap(), "[sunsubscribe, news, 0]");
     assert!(listener.text("SSUBSCRIBE news").starts_with("-MOVED"));
     until("the target serves the channel", || {
         (hears_own(target) == "[smessage, news, y]").then_some(())
@@ -58,10 +58,11 @@ fn hears_own(node: &Server) -> String {
         return String::new();
     }
     node.ask("SPUBLISH news y");
-    listener.next()
+    listener.read().unwrap()
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn messages_go_both_ways_between_ours_and_a_stock_node() {
     let root = tempfile::tempdir().unwrap();
     exchange_messages_with(&Server::stock(root.path(), &["--save", ""]));
@@ -69,10 +70,10 @@ fn messages_go_both_ways_between_ours_and_a_stock_node() {
 
 /// Both sides leave out the long header.
 #[test]
+#[ignore = "needs Valkey 9"]
 fn messages_go_both_ways_between_ours_and_a_valkey() {
     let root = tempfile::tempdir().unwrap();
-    let valkey = Server::valkey(root.path(), &["--save", ""]);
-    valkey.iter().for_each(exchange_messages_with);
+    exchange_messages_with(&Server::valkey(root.path(), &["--save", ""]));
 }
 
 fn exchange_messages_with(stock: &Server) {
@@ -110,9 +111,9 @@ fn packets_of_a_type_can_be_dropped_for_tests() {
     speaker.ask("PUBLISH news lost");
     // On the same link, and of another type: what was sent before it has come.
     speaker.ask("SPUBLISH news barrier");
-    assert_eq!(in_shard.next(), "[smessage, news, barrier]");
+    assert_eq!(in_shard.read().unwrap(), "[smessage, news, barrier]");
     assert_eq!(deaf.ask("DEBUG DROP-CLUSTER-PACKET-FILTER -1"), "OK");
     assert_eq!(deaf.info("cluster_state"), "ok");
     speaker.ask("PUBLISH news heard");
-    assert_eq!(listener.next(), "[message, news, heard]");
+    assert_eq!(listener.read().unwrap(), "[message, news, heard]");
 }

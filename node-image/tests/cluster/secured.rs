@@ -91,6 +91,7 @@ fn a_cluster_forms_replicates_moves_slots_and_fails_over_by_tls_alone() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn a_client_is_sent_on_to_ports_that_speak_as_it_does() {
     let SecuredCluster { cluster, folder } = create(3, 0);
     let plain: Vec<String> = cluster.nodes.iter().map(|node| node.port.to_string()).collect();

@@ -13,7 +13,7 @@ fn block(node: &Server, before: Option<&str>, request: &str) -> Connection {
     if let Some(before) = before {
         assert_eq!(connection.text(before), "OK");
     }
-    connection.send(request);
+    connection.send(&request.split_whitespace().collect::<Vec<_>>()).unwrap();
     until("it waits", || (blocked(node) > earlier).then_some(()));
     connection
 }
@@ -42,7 +42,10 @@ impl Cache {
     }
 
     fn expect(&mut self, keys: &str) {
-        assert_eq!(self.listener.next(), format!("[message, __redis__:invalidate, {keys}]"));
+        assert_eq!(
+            self.listener.read().unwrap(),
+            format!("[message, __redis__:invalidate, {keys}]")
+        );
     }
 }
 
@@ -68,7 +71,7 @@ fn a_classic_migration_redirects_waiters_and_invalidates_absent_keys() {
     assert_eq!(source.ask(&format!("MIGRATE 127.0.0.1 {} {{b}}s 0 5000", target.port)), "OK");
     let there = format!("{SLOT} 127.0.0.1:{}", target.port);
     for mut reader in readers {
-        assert_eq!(reader.next(), format!("-ASK {there}"));
+        assert_eq!(reader.read().unwrap(), format!("-ASK {there}"));
     }
     // Who has followed ASK stays at the target, whatever else happens to the routing there.
     let mut reader = block(target, Some("ASKING"), group);
@@ -77,10 +80,10 @@ fn a_classic_migration_redirects_waiters_and_invalidates_absent_keys() {
         assert_eq!(node.ask(&format!("CLUSTER SETSLOT {SLOT} NODE {}", target.id())), "OK");
     }
     for mut popper in poppers {
-        assert_eq!(popper.next(), format!("-MOVED {there}"));
+        assert_eq!(popper.read().unwrap(), format!("-MOVED {there}"));
     }
     assert_eq!(target.ask("XADD {b}s 1 f v"), "1-0");
-    assert_eq!(reader.next(), "[[{b}s, [[1-0, [f, v]]]]]");
+    assert_eq!(reader.read().unwrap(), "[[{b}s, [[1-0, [f, v]]]]]");
 }
 
 #[test]
@@ -113,7 +116,7 @@ fn migrateslots_reaches_the_clients_of_the_source_and_of_its_replica() {
         cache.expect("[{b}absent]");
     }
     for mut reader in readers {
-        assert_eq!(reader.next(), format!("-MOVED {SLOT} 127.0.0.1:{}", target.port));
+        assert_eq!(reader.read().unwrap(), format!("-MOVED {SLOT} 127.0.0.1:{}", target.port));
     }
     assert_eq!(watcher.text("EXEC"), "(nil)");
 }
@@ -128,7 +131,7 @@ fn a_slot_that_is_given_up_invalidates_absent_keys() {
         let mut popper = block(node, None, "BLPOP {b}l 0");
         assert_eq!(node.ask(&order), "OK");
         cache.expect("[{b}absent]");
-        assert!(popper.next().starts_with("-CLUSTERDOWN"), "{order}");
+        assert!(popper.read().unwrap().starts_with("-CLUSTERDOWN"), "{order}");
         assert_eq!(watcher.text("EXEC"), "(nil)", "{order}");
     }
 }

@@ -15,6 +15,7 @@ fn warnings(log: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_node_joins_by_meet_and_sees_the_same_slots_without_a_warning() {
     let root = tempfile::tempdir().unwrap();
     let allow = ["--cluster-allow-foreign-nodes", "yes"];
@@ -52,6 +53,7 @@ fn a_stock_node_joins_by_meet_and_sees_the_same_slots_without_a_warning() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_node_is_refused_unless_foreigners_are_allowed() {
     let root = tempfile::tempdir().unwrap();
     let id = "c".repeat(40);
@@ -69,6 +71,7 @@ fn a_stock_node_is_refused_unless_foreigners_are_allowed() {
 /// A stock primary votes only for who replaces a primary that it knows to have failed, and then not
 /// again for twice the node timeout: the first request must be the one that wins.
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn stock_primaries_elect_our_replica_at_its_first_request() {
     let root = tempfile::tempdir().unwrap();
     let allow = ["--cluster-allow-foreign-nodes", "yes"];
@@ -114,11 +117,12 @@ fn stock_primaries_elect_our_replica_at_its_first_request() {
 /// the note about them for a key, and tried again for ever. Nor did it hear of slots that are moved
 /// the classic way.
 #[test]
+#[ignore = "needs Valkey 9"]
 fn our_replica_follows_a_valkey_that_is_being_given_slots() {
     let root = tempfile::tempdir().unwrap();
     let debug = ["--save", "", "--enable-debug-command", "yes"];
-    let Some(target) = Server::valkey(root.path(), &debug) else { return };
-    let source = Server::valkey(root.path(), &debug).unwrap();
+    let target = Server::valkey(root.path(), &debug);
+    let source = Server::valkey(root.path(), &debug);
     let ours = Server::node(root.path(), &["--cluster-allow-foreign-nodes", "yes"]);
     assert_eq!(target.ask("CLUSTER ADDSLOTSRANGE 0 8000"), "OK");
     assert_eq!(source.ask("CLUSTER ADDSLOTSRANGE 8001 16383"), "OK");

@@ -39,7 +39,8 @@ fn is_kept_as_it_was(persistence: &[&str]) {
     node.terminate();
 
     let before = files(&node.dir);
-    node.spawn(&["--holdfast-cluster-id", &id("b")]);
+    node.add_args(&["--holdfast-cluster-id", &id("b")]);
+    node.launch();
     until_it_listens(&node);
     let state = node.state();
     assert_eq!(
@@ -57,7 +58,7 @@ fn is_kept_as_it_was(persistence: &[&str]) {
     assert_eq!(node.terminate().0, Some(0));
     assert!(files(&node.dir) == before, "a file was changed");
 
-    node.spawn(&[]);
+    node.launch();
     until_it_listens(&node);
     assert_eq!(node.control().text(&format!("HOLDFAST ADOPT {}", id("a"))), "OK");
     until("the key is served", || (node.ask("GET foo") == "bar").then_some(()));

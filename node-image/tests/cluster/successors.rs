@@ -74,7 +74,7 @@ fn a_target_that_is_busy_keeps_nobody_from_taking_a_dead_sources_place() {
 fn keep_busy(node: &Server) {
     assert_eq!(node.ask("CONFIG SET busy-reply-threshold 50"), "OK");
     let mut looping = Connection::open_for(node.port, PATIENCE).unwrap();
-    std::thread::spawn(move || looping.call(&["EVAL", "while true do end", "0"]));
+    std::thread::spawn(move || looping.request(&["EVAL", "while true do end", "0"]));
     until("it is busy", || node.ask("PING").starts_with("-BUSY").then_some(()));
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use super::servers::{Server, content, fill, until};
+use super::servers::{Server, Start, content, fill, until};
 
 const ALWAYS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
@@ -119,6 +119,7 @@ fn a_rewrite_shrinks_the_file_while_writes_go_on_and_loses_none() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_server_loads_our_files_and_we_load_its_files() {
     let root = tempfile::tempdir().unwrap();
     let mut ours = Server::ours(root.path(), ALWAYS);
@@ -239,7 +240,17 @@ fn a_file_that_somebody_deleted_is_written_anew_before_writes_go_on() {
 
 /// `aof-use-rdb-preamble no`, with times by which redis-check-aof can cut the file back.
 #[test]
+fn a_base_of_commands_is_read_by_us() {
+    read_a_base_of_commands(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
 fn a_base_of_commands_is_read_by_us_and_by_a_stock_server() {
+    read_a_base_of_commands(Server::stock);
+}
+
+fn read_a_base_of_commands(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let plain = ["--appendonly", "yes", "--aof-use-rdb-preamble", "no"];
     let mut ours =
@@ -262,11 +273,11 @@ fn a_base_of_commands_is_read_by_us_and_by_a_stock_server() {
     assert_eq!(ours.ask("DEL later"), "1");
     assert_eq!(content(&ours, 2), before);
     ours.terminate();
-    let mut stock = Server::stock(root.path(), &["--appendonly", "yes"]);
-    stock.kill();
+    let mut other = start_other(root.path(), &["--appendonly", "yes"]);
+    other.kill();
     // It may not have come as far as to make one.
-    let _ = std::fs::remove_dir_all(stock.dir.join("appendonlydir"));
-    std::fs::rename(&folder, stock.dir.join("appendonlydir")).unwrap();
-    stock.restart();
-    assert_eq!(content(&stock, 2), before);
+    let _ = std::fs::remove_dir_all(other.dir.join("appendonlydir"));
+    std::fs::rename(&folder, other.dir.join("appendonlydir")).unwrap();
+    other.restart();
+    assert_eq!(content(&other, 2), before);
 }

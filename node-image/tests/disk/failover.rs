@@ -48,6 +48,7 @@ fn a_replica_takes_over_without_a_lost_write() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_replica_takes_over_from_our_primary_and_gives_the_place_back() {
     let root = tempfile::tempdir().unwrap();
     let (ours, stock) = (Server::ours(root.path(), &[]), Server::stock(root.path(), &[]));

@@ -37,13 +37,15 @@ impl FaultyDisk {
     pub fn failing(server: &mut Server, library: &Path, nth: usize, errno: i32) -> Self {
         let path = server.dir.join("notes");
         std::fs::write(&path, [0; 128]).unwrap();
-        server.launch_under(&[
-            "env",
-            &format!("LD_PRELOAD={}", library.display()),
-            &format!("FAULT_AT={nth}"),
-            &format!("FAULT_ERRNO={errno}"),
-            &format!("FAULT_NOTES={}", path.display()),
-        ]);
+        server
+            .spawn(&[
+                "env",
+                &format!("LD_PRELOAD={}", library.display()),
+                &format!("FAULT_AT={nth}"),
+                &format!("FAULT_ERRNO={errno}"),
+                &format!("FAULT_NOTES={}", path.display()),
+            ])
+            .unwrap();
         Self(File::options().read(true).write(true).open(path).unwrap())
     }
 

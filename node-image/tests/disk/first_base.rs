@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::servers::{Connection, Server, content, fill, until, wait_equal};
-use super::traced::{CALLS, Faulty, obstacle};
+use super::traced::{CALLS, Faulty, require_strace};
 
 const ALWAYS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
@@ -208,12 +208,9 @@ fn try_point(root: &Path, primary: &Server, call: &str, nth: usize) -> bool {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_replica_killed_at_any_disk_operation_of_its_first_base_comes_back() {
-    if let Some(why) = obstacle() {
-        assert!(std::env::var_os("CI").is_none(), "crash points cannot be tried: {why}");
-        eprintln!("NOT RUN: crash points need ptrace and Debian's strace: {why}");
-        return;
-    }
+    require_strace();
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &[]);
     fill(&primary, 0, 20);

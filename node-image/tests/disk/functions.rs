@@ -2,9 +2,11 @@
 
 use std::process::Command;
 
+use holdfast_testkit::{programs, text};
+
 use holdfast_store::rdb::{Writer, WriterOptions};
 
-use super::servers::{Server, content, until};
+use super::servers::{Server, Start, content, until};
 
 fn load(server: &Server, name: &str, body: &str) {
     let source =
@@ -62,7 +64,17 @@ fn libraries_survive_kill_9_in_the_append_only_file_and_its_rewrite() {
 }
 
 #[test]
+fn libraries_in_a_snapshot_are_read_by_us() {
+    exchange_libraries_in_snapshots(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
 fn libraries_in_a_snapshot_are_read_by_us_and_by_a_stock_server_and_back() {
+    exchange_libraries_in_snapshots(Server::stock);
+}
+
+fn exchange_libraries_in_snapshots(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let mut ours = Server::ours(root.path(), &[]);
     load(&ours, "one", "return 1");
@@ -70,17 +82,17 @@ fn libraries_in_a_snapshot_are_read_by_us_and_by_a_stock_server_and_back() {
     ours.ask("SET key value");
     let (before, keys) = (libraries(&ours), content(&ours, 1));
     assert_eq!(ours.ask("SAVE"), "OK");
-    let mut stock = Server::stock(root.path(), &[]);
-    stock.kill();
-    std::fs::copy(ours.dir.join("dump.rdb"), stock.dir.join("dump.rdb")).unwrap();
-    stock.restart();
-    assert_eq!((libraries(&stock), content(&stock, 1)), (before.clone(), keys.clone()));
-    assert_eq!(stock.ask("FCALL one 0"), "1");
+    let mut other = start_other(root.path(), &[]);
+    other.kill();
+    std::fs::copy(ours.dir.join("dump.rdb"), other.dir.join("dump.rdb")).unwrap();
+    other.restart();
+    assert_eq!((libraries(&other), content(&other, 1)), (before.clone(), keys.clone()));
+    assert_eq!(other.ask("FCALL one 0"), "1");
     assert_eq!(ours.ask("FUNCTION DELETE one"), "OK");
-    assert_eq!(stock.ask("BGSAVE"), "Background saving started");
-    until("it is saved", || (stock.info("rdb_bgsave_in_progress") == "0").then_some(()));
+    assert_eq!(other.ask("BGSAVE"), "Background saving started");
+    until("it is saved", || (other.info("rdb_bgsave_in_progress") == "0").then_some(()));
     ours.kill();
-    std::fs::copy(stock.dir.join("dump.rdb"), ours.dir.join("dump.rdb")).unwrap();
+    std::fs::copy(other.dir.join("dump.rdb"), ours.dir.join("dump.rdb")).unwrap();
     ours.restart();
     assert_eq!((libraries(&ours), content(&ours, 1)), (before, keys));
     assert_eq!(ours.ask("FCALL one 0"), "1");
@@ -116,31 +128,39 @@ fn our_replica_has_our_primarys_libraries() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn our_replica_has_a_stock_primarys_libraries() {
     let root = tempfile::tempdir().unwrap();
     check_pair(&Server::stock(root.path(), EAGER), &Server::ours(root.path(), &[]));
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_replica_has_our_primarys_libraries() {
     let root = tempfile::tempdir().unwrap();
     check_pair(&Server::ours(root.path(), &[]), &Server::stock(root.path(), EAGER));
 }
 
 #[test]
+fn a_payload_goes_to_another_node_and_back() {
+    exchange_payloads(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
 fn a_payload_goes_from_us_to_a_stock_server_and_back() {
+    exchange_payloads(Server::stock);
+}
+
+fn exchange_payloads(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
-    let (ours, stock) = (Server::ours(root.path(), &[]), Server::stock(root.path(), &[]));
+    let (ours, other) = (Server::ours(root.path(), &[]), start_other(root.path(), &[]));
     load(&ours, "one", "return 1");
     load(&ours, "two", "return 2");
-    for (from, to) in [(&ours, &stock), (&stock, &ours)] {
-        // redis-cli carries the payload as the bytes that it is.
-        let pipe = format!(
-            "redis-cli -p {} FUNCTION DUMP | head -c -1 | redis-cli -p {} -x FUNCTION RESTORE",
-            from.port, to.port
-        );
-        let said = Command::new("sh").args(["-c", &pipe]).output().unwrap();
-        assert_eq!(String::from_utf8_lossy(&said.stdout).trim(), "OK");
+    for (from, to) in [(&ours, &other), (&other, &ours)] {
+        let payload = from.connect().request(&["FUNCTION", "DUMP"]).unwrap();
+        let restore = [&b"FUNCTION"[..], b"RESTORE", payload.as_bytes().unwrap()];
+        assert_eq!(text(&to.connect().request(&restore).unwrap()), "OK");
         assert_eq!(libraries(to), libraries(from));
         assert_eq!(from.ask("FUNCTION FLUSH"), "OK");
     }
@@ -168,6 +188,7 @@ fn a_snapshot_with_a_library_that_fails_leaves_none_of_its_libraries() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_replica_keeps_what_it_has_when_a_library_of_its_new_primary_fails() {
     let root = tempfile::tempdir().unwrap();
     let stock = Server::stock(root.path(), EAGER);
@@ -197,6 +218,7 @@ fn a_replica_keeps_what_it_has_when_a_library_of_its_new_primary_fails() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn tools_can_have_the_functions_without_the_keys() {
     let root = tempfile::tempdir().unwrap();
     let server = Server::ours(root.path(), &["--enable-debug-command", "yes"]);
@@ -207,7 +229,10 @@ fn tools_can_have_the_functions_without_the_keys() {
         load(&server, "lib", "return 1");
         server.ask("SET key value");
         let port = server.port.to_string();
-        let said = Command::new("redis-cli").args(["-p", &port, option]).arg(&file).output();
+        let said = Command::new(programs::redis("redis-cli"))
+            .args(["-p", &port, option])
+            .arg(&file)
+            .output();
         let said = String::from_utf8_lossy(&said.unwrap().stderr).into_owned();
         assert!(said.contains("Transfer finished with success"), "{said}");
         assert_eq!(server.ask("FUNCTION FLUSH"), "OK");

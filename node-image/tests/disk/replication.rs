@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::servers::{Connection, Server, content, fill, until, wait_equal};
+use super::servers::{Connection, Server, Start, content, fill, until, wait_equal};
 
 fn follow(replica: &Server, port: u16) {
     assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {port}")).starts_with("OK"));
@@ -47,6 +47,7 @@ fn our_replica_follows_our_primary() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn our_replica_follows_a_stock_primary() {
     let root = tempfile::tempdir().unwrap();
     let eager = ["--repl-diskless-sync-delay", "0"];
@@ -54,6 +55,7 @@ fn our_replica_follows_a_stock_primary() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn our_replica_follows_a_stock_primary_that_sends_a_length() {
     let root = tempfile::tempdir().unwrap();
     let from_disk = ["--repl-diskless-sync", "no"];
@@ -61,12 +63,14 @@ fn our_replica_follows_a_stock_primary_that_sends_a_length() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_replica_follows_our_primary() {
     let root = tempfile::tempdir().unwrap();
     check_pair(&Server::ours(root.path(), &[]), &Server::stock(root.path(), &[]));
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn a_stock_replica_that_loads_from_the_socket_follows_our_primary() {
     let root = tempfile::tempdir().unwrap();
     let swap = ["--repl-diskless-load", "swapdb"];
@@ -160,6 +164,7 @@ fn after_a_broken_link_our_replica_gets_only_what_it_missed() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn after_a_broken_link_our_replica_gets_only_what_it_missed_from_a_stock_primary() {
     let root = tempfile::tempdir().unwrap();
     let eager = ["--repl-diskless-sync-delay", "0"];
@@ -167,6 +172,7 @@ fn after_a_broken_link_our_replica_gets_only_what_it_missed_from_a_stock_primary
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn after_a_broken_link_a_stock_replica_gets_only_what_it_missed_from_us() {
     let root = tempfile::tempdir().unwrap();
     check_partial(&Server::ours(root.path(), &[]), &Server::stock(root.path(), &[]));
@@ -212,13 +218,23 @@ fn a_replica_that_stayed_away_for_longer_than_writes_are_kept_gets_everything_an
 
 #[test]
 fn a_promoted_replica_goes_on_with_its_siblings_and_takes_the_old_primary_in() {
+    promote_among_siblings(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
+fn a_promoted_replica_goes_on_with_a_stock_sibling() {
+    promote_among_siblings(Server::stock);
+}
+
+fn promote_among_siblings(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let first = Server::ours(root.path(), &[]);
     let second = Server::ours(root.path(), &[]);
     let sibling = Server::ours(root.path(), &[]);
-    let stock = Server::stock(root.path(), &[]);
+    let other = start_other(root.path(), &[]);
     fill(&first, 0, 100);
-    for replica in [&second, &sibling, &stock] {
+    for replica in [&second, &sibling, &other] {
         follow(replica, first.port);
         wait_up(replica);
         wait_equal(&first, replica);
@@ -228,11 +244,11 @@ fn a_promoted_replica_goes_on_with_its_siblings_and_takes_the_old_primary_in() {
     assert_eq!(second.ask("REPLICAOF NO ONE"), "OK");
     assert_eq!(second.info("master_replid2"), old_id);
     assert_ne!(second.info("master_replid"), old_id);
-    for replica in [&first, &sibling, &stock] {
+    for replica in [&first, &sibling, &other] {
         follow(replica, second.port);
     }
     fill(&second, 100, 150);
-    for replica in [&first, &sibling, &stock] {
+    for replica in [&first, &sibling, &other] {
         wait_up(replica);
         wait_equal(&second, replica);
         assert_eq!(replica.info("master_replid"), second.info("master_replid"));
@@ -282,16 +298,26 @@ fn what_a_replica_applies_in_a_flood_is_all_in_its_file() {
 
 #[test]
 fn a_chain_of_replicas_has_the_same_data_and_offsets_all_along() {
+    replicate_along_a_chain(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
+fn a_chain_of_replicas_may_end_in_a_stock_server() {
+    replicate_along_a_chain(Server::stock);
+}
+
+fn replicate_along_a_chain(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let first = Server::ours(root.path(), &[]);
     let second = Server::ours(root.path(), &[]);
     let third = Server::ours(root.path(), &[]);
-    let stock = Server::stock(root.path(), &[]);
+    let other = start_other(root.path(), &[]);
     fill(&first, 0, 100);
     first.ask("COPY string:3 other DB 1");
     follow(&second, first.port);
     wait_up(&second);
-    for replica in [&third, &stock] {
+    for replica in [&third, &other] {
         follow(replica, second.port);
         wait_up(replica);
     }
@@ -300,7 +326,7 @@ fn a_chain_of_replicas_has_the_same_data_and_offsets_all_along() {
         client.call(&words.split(' ').collect::<Vec<_>>()).unwrap();
     }
     fill(&first, 100, 200);
-    for replica in [&second, &third, &stock] {
+    for replica in [&second, &third, &other] {
         wait_equal(&first, replica);
         until("the offsets are equal", || {
             let offset = first.info("master_repl_offset");
@@ -344,12 +370,22 @@ fn the_old_data_stays_until_the_new_snapshot_is_complete() {
 
 #[test]
 fn wait_counts_the_replicas_that_have_the_write() {
+    wait_for_two_replicas(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
+fn wait_counts_a_stock_replica() {
+    wait_for_two_replicas(Server::stock);
+}
+
+fn wait_for_two_replicas(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &[]);
     let ours = Server::ours(root.path(), &[]);
-    let stock = Server::stock(root.path(), &[]);
+    let other = start_other(root.path(), &[]);
     assert_eq!(primary.ask("WAIT 0 0"), "0");
-    for replica in [&ours, &stock] {
+    for replica in [&ours, &other] {
         follow(replica, primary.port);
         wait_up(replica);
     }
@@ -411,9 +447,19 @@ fn a_replica_with_a_file_holds_its_primarys_data_after_a_crash() {
 
 #[test]
 fn writes_during_a_full_sync_arrive_once_and_in_order() {
+    write_during_a_full_sync(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
+fn writes_during_a_full_sync_reach_a_stock_replica() {
+    write_during_a_full_sync(Server::stock);
+}
+
+fn write_during_a_full_sync(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &[]);
-    let replicas = [Server::ours(root.path(), &[]), Server::stock(root.path(), &[])];
+    let replicas = [Server::ours(root.path(), &[]), start_other(root.path(), &[])];
     fill(&primary, 0, 20_000);
     let stop = Arc::new(AtomicBool::new(false));
     let (port, stopped) = (primary.port, Arc::clone(&stop));

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use holdfast_testkit::programs;
+
 use super::servers::{Server, content, fill, until, wait_equal};
 
 const FILE: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
@@ -163,6 +165,7 @@ fn a_replica_that_is_ahead_of_a_crashed_primary_is_never_continued() {
 }
 
 #[test]
+#[ignore = "needs redis-check-aof"]
 fn redis_own_check_accepts_the_file_with_its_lines() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), FILE);
@@ -174,7 +177,7 @@ fn redis_own_check_accepts_the_file_with_its_lines() {
     let before = content(&server, 2);
     server.terminate();
     let manifest = server.dir.join("appendonlydir/appendonly.aof.manifest");
-    let output = Command::new("redis-check-aof").arg(&manifest).output().unwrap();
+    let output = Command::new(programs::redis("redis-check-aof")).arg(&manifest).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains("All AOF files and manifest are valid"));
     server.restart();

@@ -2,20 +2,42 @@
 
 use std::process::Command;
 
-use super::servers::{Server, content, fill, until};
+use holdfast_testkit::programs;
+
+use super::check::check;
+use super::servers::{Server, Start, content, fill, until};
 
 fn dump(server: &Server) -> std::path::PathBuf {
     server.dir.join("dump.rdb")
 }
 
-fn assert_checked(server: &Server) {
-    let output = Command::new("redis-check-rdb").arg(dump(server)).output().unwrap();
+/// Asserts that a server's snapshot file is valid.
+type Check = fn(&Server);
+
+fn our_check(server: &Server) {
+    let (is_valid, said) = check(&["check-rdb"], &dump(server));
+    assert!(is_valid, "{said}");
+}
+
+fn redis_check(server: &Server) {
+    let output =
+        Command::new(programs::redis("redis-check-rdb")).arg(dump(server)).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && said.contains("RDB looks OK"), "{said}");
 }
 
 #[test]
+fn what_save_wrote_is_loaded_by_us() {
+    exchange_snapshots(Server::ours, our_check);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
 fn what_save_wrote_is_loaded_by_us_and_by_a_stock_server_and_back() {
+    exchange_snapshots(Server::stock, redis_check);
+}
+
+fn exchange_snapshots(start_other: Start, assert_checked: Check) {
     let root = tempfile::tempdir().unwrap();
     let mut ours = Server::ours(root.path(), &[]);
     fill(&ours, 0, 1000);
@@ -28,22 +50,32 @@ fn what_save_wrote_is_loaded_by_us_and_by_a_stock_server_and_back() {
     ours.restart();
     assert_eq!(content(&ours, 2), before);
 
-    let mut stock = Server::stock(root.path(), &[]);
-    stock.kill();
-    std::fs::copy(dump(&ours), dump(&stock)).unwrap();
-    stock.restart();
-    assert_eq!(content(&stock, 2), before);
-    fill(&stock, 1000, 1100);
-    assert_eq!(stock.ask("SAVE"), "OK");
-    let after = content(&stock, 2);
+    let mut other = start_other(root.path(), &[]);
+    other.kill();
+    std::fs::copy(dump(&ours), dump(&other)).unwrap();
+    other.restart();
+    assert_eq!(content(&other, 2), before);
+    fill(&other, 1000, 1100);
+    assert_eq!(other.ask("SAVE"), "OK");
+    let after = content(&other, 2);
     ours.kill();
-    std::fs::copy(dump(&stock), dump(&ours)).unwrap();
+    std::fs::copy(dump(&other), dump(&ours)).unwrap();
     ours.restart();
     assert_eq!(content(&ours, 2), after);
 }
 
 #[test]
 fn bgsave_holds_the_moment_of_its_begin_although_writes_go_on() {
+    save_under_writes(our_check);
+}
+
+#[test]
+#[ignore = "needs redis-check-rdb"]
+fn redis_accepts_a_snapshot_taken_under_writes() {
+    save_under_writes(redis_check);
+}
+
+fn save_under_writes(assert_checked: Check) {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), &[]);
     fill(&server, 0, 5000);
@@ -67,6 +99,16 @@ fn bgsave_holds_the_moment_of_its_begin_although_writes_go_on() {
 
 #[test]
 fn a_save_point_saves_by_itself() {
+    reach_a_save_point(our_check);
+}
+
+#[test]
+#[ignore = "needs redis-check-rdb"]
+fn redis_accepts_the_snapshot_of_a_save_point() {
+    reach_a_save_point(redis_check);
+}
+
+fn reach_a_save_point(assert_checked: Check) {
     let root = tempfile::tempdir().unwrap();
     let server = Server::ours(root.path(), &["--save", "1 10"]);
     fill(&server, 0, 10);
@@ -125,6 +167,16 @@ fn writes_are_refused_after_a_snapshot_failed_and_allowed_after_one_succeeds() {
 /// save had begun under the same name, and then deleted it.
 #[test]
 fn a_save_that_was_given_up_leaves_the_next_one_alone() {
+    save_after_an_aborted_save(our_check);
+}
+
+#[test]
+#[ignore = "needs redis-check-rdb"]
+fn redis_accepts_the_snapshot_after_an_aborted_save() {
+    save_after_an_aborted_save(redis_check);
+}
+
+fn save_after_an_aborted_save(assert_checked: Check) {
     let root = tempfile::tempdir().unwrap();
     let server = Server::ours(root.path(), &["--enable-debug-command", "yes"]);
     assert_eq!(server.ask("DEBUG POPULATE 2000"), "OK");
@@ -160,7 +212,17 @@ fn keys_whose_time_was_over_are_not_loaded_and_counted() {
 
 /// The story: hot keys were evicted as readily as cold ones after each restart and each failover.
 #[test]
+fn how_often_keys_are_used_outlives_a_restart_and_reaches_replicas() {
+    carry_access_frequencies(Server::ours);
+}
+
+#[test]
+#[ignore = "needs Redis 7.0"]
 fn how_often_keys_are_used_outlives_a_restart_and_reaches_replicas_and_stock_servers() {
+    carry_access_frequencies(Server::stock);
+}
+
+fn carry_access_frequencies(start_other: Start) {
     const COUNTS: &[&str] =
         &["--maxmemory-policy", "allkeys-lfu", "--lfu-log-factor", "0", "--lfu-decay-time", "0"];
     let root = tempfile::tempdir().unwrap();
@@ -181,11 +243,11 @@ fn how_often_keys_are_used_outlives_a_restart_and_reaches_replicas_and_stock_ser
     until("the replica has the data", || (replica.ask("DBSIZE") == "2").then_some(()));
     assert_eq!(used(&replica), before);
 
-    let mut stock = Server::stock(root.path(), COUNTS);
-    stock.kill();
-    std::fs::copy(dump(&ours), dump(&stock)).unwrap();
-    stock.restart();
-    assert_eq!(used(&stock), before);
+    let mut other = start_other(root.path(), COUNTS);
+    other.kill();
+    std::fs::copy(dump(&ours), dump(&other)).unwrap();
+    other.restart();
+    assert_eq!(used(&other), before);
 }
 
 #[test]

@@ -4,6 +4,8 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
+use holdfast_testkit::programs::on_path;
+
 use super::servers::{Server, until};
 
 /// System calls by which files change. `write` is also how threads wake each other and log, so some
@@ -23,7 +25,7 @@ impl Faulty {
         let place = notes.display().to_string();
         let strace = ["strace", "-f", "-q", "-o", &place, "-e", &trace, "-e", &inject];
         let end = ["setpriv", "--pdeathsig", "KILL"];
-        server.launch_under(&[&strace[..], only, &end].concat());
+        server.spawn(&[&strace[..], only, &end].concat()).unwrap();
         Self { notes }
     }
 
@@ -37,12 +39,11 @@ impl Faulty {
     }
 }
 
-/// Why the points cannot be tried here, if so.
-pub fn obstacle() -> Option<String> {
-    let output = Command::new("strace").args(["-o", "/dev/null", "true"]).output();
-    match output {
-        Err(error) => Some(format!("strace cannot be started: {error}")),
-        Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).into_owned()),
-    }
+/// Panics unless strace is installed and may trace.
+pub fn require_strace() {
+    on_path("setpriv", "util-linux");
+    let mut strace = Command::new(on_path("strace", "strace"));
+    let output = strace.args(["-o", "/dev/null", "true"]).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "this test needs permission to use ptrace: {said}");
 }

@@ -92,7 +92,7 @@ fn no_single_reply_makes_the_node_grow_beyond_what_a_client_may_be_owed() {
     }
     assert_eq!(admin.ask("GET after"), "nil");
     assert_eq!(info(&mut admin, "client_output_buffer_limit_disconnections"), "3");
-    assert!(node.status("VmHWM:") < 150_000, "{} kB", node.status("VmHWM:"));
+    assert!(node.status("VmHWM") < 150_000, "{} kB", node.status("VmHWM"));
     let said = text(&admin.call(&["EVAL", script, "0"]));
     assert!(said.contains("larger than the memory that scripts have"), "{said}");
 }
@@ -153,10 +153,10 @@ fn one_script_cannot_queue_more_for_subscribers_than_clients_may_cost() {
     let (node, mut client) = nearly_full_cache();
     let mut subscribers: Vec<Client> = (0..10).map(|_| node.client()).collect();
     subscribers.iter_mut().for_each(|subscriber| drop(subscriber.ask("SUBSCRIBE news")));
-    let before = node.status("VmHWM:");
+    let before = node.status("VmHWM");
     let script = "for i = 1, 200 do redis.call('PUBLISH', 'news', ARGV[1]) end";
     client.call(&["EVAL", script, "0", &"n".repeat(50_000)]);
-    let grown_kb = node.status("VmHWM:") - before;
+    let grown_kb = node.status("VmHWM") - before;
     assert!(grown_kb < 50_000, "{grown_kb} kB of 100 MB of messages");
     assert_eq!(info(&mut client, "evicted_clients"), "10");
 }

@@ -21,10 +21,10 @@ fn an_unknown_directive_ends_the_start_and_is_named_with_its_line() {
 /// of 2 MB.
 #[test]
 fn huge_pages_are_off_unless_asked_for() {
-    assert_eq!(Node::start(&[]).status("THP_enabled:"), 0);
+    assert_eq!(Node::start(&[]).status("THP_enabled"), 0);
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let ours = u64::from(status.lines().any(|line| line == "THP_enabled:\t1"));
-    assert_eq!(Node::start(&["--disable-thp", "no"]).status("THP_enabled:"), ours);
+    assert_eq!(Node::start(&["--disable-thp", "no"]).status("THP_enabled"), ours);
 }
 
 /// Users of Redis bind processes to processors; here these are threads.

@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
+use holdfast_testkit::{Server, free_port, programs};
 use holdfast_wire::resp::value::Value;
 
 use crate::harness::{Client, Node, eventually, info, text};
@@ -72,25 +73,19 @@ fn own_address() -> Option<std::net::IpAddr> {
 }
 
 #[test]
+#[ignore = "needs a network address other than loopback"]
 fn without_a_password_only_loopback_is_served() {
-    let Some(address) = own_address() else {
-        println!("skipped: this machine has no address but loopback");
-        return;
-    };
-    let text_of = address.to_string();
-    // `bind` of the harness comes last and wins, so this node is started by hand.
+    let address = own_address().expect("this test needs a network address other than loopback");
+    // `Node::start` would override `bind`.
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().to_str().unwrap();
-    let args = ["--port", "29417", "--dir", path, "--bind", "127.0.0.1", &text_of];
-    let mut child = crate::harness::program(&args).spawn().unwrap();
-    eventually("the node listens", || TcpStream::connect(("127.0.0.1", 29417)).is_ok());
-    let mut outside = Client::over(TcpStream::connect((address, 29417)).unwrap());
+    let mut node = Server::new(&programs::node(), &[], free_port(), dir.path());
+    node.add_args(&["--bind", "127.0.0.1", &address.to_string()]);
+    node.restart();
+    let mut outside = Client::over(TcpStream::connect((address, node.port)).unwrap());
     let reply = text(&outside.receive());
     assert!(reply.starts_with("-DENIED"), "{reply}");
     assert_eq!(outside.try_receive(), None);
-    assert_eq!(Client::connect(29417).ask("PING"), "PONG");
-    child.kill().unwrap();
-    child.wait().unwrap();
+    assert_eq!(Client::connect(node.port).ask("PING"), "PONG");
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn a_large_value_needs_less_than_three_times_its_size_on_its_way_in() {
     let (mut client, value) = (node.client(), "x".repeat(20 << 20));
     let before = node.rss_bytes();
     assert_eq!(text(&client.call(&["SET", "k", &value])), "OK");
-    let grown = node.status("VmHWM:") * 1024 - before;
+    let grown = node.status("VmHWM") * 1024 - before;
     assert!(grown < 3 * value.len() as u64, "the peak grew by {grown} bytes");
 }
 

@@ -1,156 +1,91 @@
-//! Starts a node on a free port, and speaks to it.
+//! A standalone node in a temporary directory, and a client that panics on I/O errors.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
+use std::time::Duration;
 
-use holdfast_wire::resp::request::encode;
-use holdfast_wire::resp::value::{Parser, Value};
+pub(crate) use holdfast_testkit::eventually;
+use holdfast_testkit::{Connection, Server, TIMEOUT, field, free_port, programs};
+use holdfast_wire::resp::Value;
 
-/// How long anything may take before the test gives up.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Runs the node's program until it exits.
+pub(crate) fn run_to_end(args: &[&str]) -> Output {
+    Command::new(programs::node()).args(args).output().unwrap()
+}
 
-/// A node that ends with the test.
+/// A node that is killed when the test ends.
 pub(crate) struct Node {
-    child: Child,
+    server: Server,
     pub(crate) port: u16,
     pub(crate) dir: tempfile::TempDir,
 }
 
-/// A port that was free a moment ago, below those that the kernel gives to clients.
-fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    for _ in 0..200 {
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = 20_000 + (std::process::id() * 37 + number * 7) % 9_000;
-        if TcpListener::bind(("127.0.0.1", port as u16)).is_ok() {
-            return port as u16;
-        }
-    }
-    panic!("no free port");
-}
-
-/// The program with its arguments, not yet started.
-pub(crate) fn program(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-node"));
-    command.args(args);
-    command
-}
-
-/// Runs the program to its end.
-pub(crate) fn run_to_end(args: &[&str]) -> Output {
-    program(args).output().unwrap()
-}
-
-/// True once it answers; its own process id tells it from another node on that port.
-fn comes_up(child: &mut Child, port: u16) -> bool {
-    let until = Instant::now() + PATIENCE;
-    while Instant::now() < until {
-        if child.try_wait().unwrap().is_some() {
-            return false;
-        }
-        if TcpStream::connect(("127.0.0.1", port)).is_ok() {
-            std::thread::sleep(Duration::from_millis(50));
-            return child.try_wait().unwrap().is_none();
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    false
-}
-
 impl Node {
-    /// A node with these arguments, serving.
     pub(crate) fn start(args: &[&str]) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        Self::start_in(dir, args)
+        Self::start_in(tempfile::tempdir().unwrap(), args)
     }
 
-    /// A node over a directory that may hold files.
+    /// Starts a node in a directory that may hold files. No command is sent to it, so that its
+    /// statistics start at zero.
     pub(crate) fn start_in(dir: tempfile::TempDir, args: &[&str]) -> Self {
-        let path = dir.path().to_str().unwrap().to_owned();
         for _ in 0..20 {
             let port = free_port();
-            let number = port.to_string();
-            let mut all: Vec<&str> = args.to_vec();
-            all.extend(["--port", &number, "--dir", &path, "--bind", "127.0.0.1"]);
-            let mut child = program(&all).stdout(Stdio::null()).spawn().unwrap();
-            // Another test may have taken the port first: then this one ends by itself.
-            if comes_up(&mut child, port) {
-                return Self { child, port, dir };
+            let mut server = Server::new(&programs::node(), args, port, dir.path());
+            server.launch();
+            eventually("the node listens or exits", || {
+                !server.is_running() || TcpStream::connect(("127.0.0.1", port)).is_ok()
+            });
+            // If another test has taken the port first, this node exits.
+            std::thread::sleep(Duration::from_millis(50));
+            if server.is_running() {
+                return Self { server, port, dir };
             }
-            child.wait().unwrap();
         }
-        panic!("the node does not come up");
+        panic!("the node does not start: {:?}", std::fs::read_to_string(dir.path().join("log")));
     }
 
-    /// A new connection.
     pub(crate) fn client(&self) -> Client {
         Client::connect(self.port)
     }
 
-    /// Path of its directory.
     pub(crate) fn path(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Its memory as the kernel counts it.
     pub(crate) fn rss_bytes(&self) -> u64 {
-        self.status("VmRSS:") * 1024
+        self.status("VmRSS") * 1024
     }
 
-    /// A number that the kernel tells about it.
+    /// A number from `/proc/PID/status`.
     pub(crate) fn status(&self, name: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-        line.split_whitespace().next().unwrap().parse().unwrap()
+        self.server.status(name).unwrap()
     }
 
     /// Sends SIGTERM.
     pub(crate) fn signal(&self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+        self.server.signal("TERM");
     }
 
-    /// Sends SIGTERM and waits for the end; gives the exit code.
+    /// Sends SIGTERM and returns the exit code.
     pub(crate) fn terminate(&mut self) -> Option<i32> {
         self.signal();
         self.wait()
     }
 
-    /// Waits for the end.
     pub(crate) fn wait(&mut self) -> Option<i32> {
-        let until = Instant::now() + PATIENCE;
-        while Instant::now() < until {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code();
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        None
+        self.server.exit_code()
     }
 
-    /// True while the process runs.
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_none()
+        self.server.is_running()
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// One connection.
 pub(crate) struct Client {
     pub(crate) socket: TcpStream,
-    parser: Parser,
-    inbox: Vec<u8>,
+    connection: Connection,
 }
 
 impl Client {
@@ -158,36 +93,25 @@ impl Client {
         Self::over(TcpStream::connect(("127.0.0.1", port)).unwrap())
     }
 
-    /// Speaks over a socket that is connected.
     pub(crate) fn over(socket: TcpStream) -> Self {
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        socket.set_write_timeout(Some(PATIENCE)).unwrap();
-        socket.set_nodelay(true).unwrap();
-        Self { socket, parser: Parser::default(), inbox: Vec::new() }
+        let connection = Connection::over(socket.try_clone().unwrap(), TIMEOUT).unwrap();
+        Self { socket, connection }
     }
 
-    pub(crate) fn send(&mut self, words: &[&str]) {
-        self.socket.write_all(&encode(words)).unwrap();
+    pub(crate) fn send(&mut self, args: &[&str]) {
+        self.connection.send(args).unwrap();
     }
 
     pub(crate) fn send_raw(&mut self, bytes: &[u8]) {
-        self.socket.write_all(bytes).unwrap();
+        self.connection.write(bytes).unwrap();
     }
 
-    /// The next reply; `None` when the node has closed the connection.
+    /// The next reply, or `None` if the node has closed the connection.
     pub(crate) fn try_receive(&mut self) -> Option<Value> {
-        loop {
-            if let Some((value, used)) = self.parser.next(&self.inbox).unwrap() {
-                self.inbox.drain(..used);
-                return Some(value);
-            }
-            let mut chunk = vec![0; 65536];
-            match self.socket.read(&mut chunk) {
-                Ok(0) => return None,
-                Ok(count) => self.inbox.extend_from_slice(&chunk[..count]),
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
-                Err(error) => panic!("no reply: {error}"),
-            }
+        let closed = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset];
+        match self.connection.receive() {
+            Err(error) if closed.contains(&error.kind()) => None,
+            reply => Some(reply.expect("the node replies")),
         }
     }
 
@@ -195,68 +119,42 @@ impl Client {
         self.try_receive().expect("the node has closed the connection")
     }
 
-    pub(crate) fn call(&mut self, words: &[&str]) -> Value {
-        self.send(words);
+    pub(crate) fn call(&mut self, args: &[&str]) -> Value {
+        self.send(args);
         self.receive()
     }
 
-    /// A request in words, its reply as text: errors with a dash, arrays in brackets.
+    /// The reply, as [`text`], to a command whose arguments are separated by spaces.
     pub(crate) fn ask(&mut self, line: &str) -> String {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        text(&self.call(&words))
+        self.try_ask(line).expect("the node has closed the connection")
     }
 
-    /// Like [`Client::ask`]; `None` when the node hangs up.
+    /// Like [`Client::ask`], but `None` if the node has closed the connection.
     pub(crate) fn try_ask(&mut self, line: &str) -> Option<String> {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        self.socket.write_all(&encode(&words)).ok()?;
+        self.connection.send(&line.split_whitespace().collect::<Vec<_>>()).ok()?;
         self.try_receive().map(|value| text(&value))
     }
 
-    /// Nothing has come and nothing comes for a moment.
+    /// Whether nothing has arrived and nothing arrives for this long.
     pub(crate) fn is_silent_for(&mut self, time: Duration) -> bool {
         self.socket.set_read_timeout(Some(time)).unwrap();
-        let mut byte = [0];
-        let silent = matches!(
-            self.socket.peek(&mut byte),
-            Err(error) if matches!(
-                error.kind(),
-                std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut
-            )
-        );
-        self.socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        silent && self.inbox.is_empty()
+        let peeked = self.socket.peek(&mut [0]).map_err(|error| error.kind());
+        self.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        matches!(peeked, Err(ErrorKind::WouldBlock | ErrorKind::TimedOut))
+            && !self.connection.has_buffered()
     }
 }
 
-/// A reply as one line.
+/// A reply in the compact form that these tests compare with: `nil`, `[a b]`.
 pub(crate) fn text(value: &Value) -> String {
-    let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match value {
-        Value::Simple(bytes) | Value::Bulk(bytes) => lossy(bytes),
-        Value::Error(bytes) => format!("-{}", lossy(bytes)),
-        Value::Integer(number) => number.to_string(),
         Value::Null => "nil".to_owned(),
         Value::Array(all) => format!("[{}]", all.iter().map(text).collect::<Vec<_>>().join(" ")),
-        other => format!("{other:?}"),
+        other => holdfast_testkit::text(other),
     }
 }
 
-/// Asks again and again until the answer is as wished.
-pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
-    while Instant::now() < until {
-        if is_so() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    panic!("never: {what}");
-}
-
-/// A number of INFO.
-pub(crate) fn info(client: &mut Client, field: &str) -> String {
-    let all = client.ask("INFO everything");
-    let line = all.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    line.unwrap_or_default().trim().to_owned()
+/// A field of INFO.
+pub(crate) fn info(client: &mut Client, name: &str) -> String {
+    field(&client.ask("INFO everything"), name)
 }

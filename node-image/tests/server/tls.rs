@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_testkit::{TIMEOUT, programs};
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::resp::value::{Parser, Value};
 use rcgen::{
@@ -16,7 +17,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::harness::{Node, PATIENCE, eventually, info, run_to_end};
+use crate::harness::{Node, eventually, info, run_to_end};
 
 /// An authority whose certificates lie in a folder.
 struct Authority {
@@ -99,7 +100,7 @@ impl Secured {
         let name = ServerName::try_from("localhost").unwrap();
         let session = ClientConnection::new(Arc::new(config), name).unwrap();
         let socket = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Tls { stream: StreamOwned::new(session, socket), inbox: Vec::new() }
     }
 }
@@ -205,7 +206,7 @@ fn a_renewed_certificate_is_shown_to_new_connections_and_old_ones_go_on() {
     assert_eq!(old.call(&[b"SET", b"k", b"v"]), ok());
     assert_eq!(old.shown(), secured.shown);
     let renewed = secured.authority.sign("node");
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let mut new = secured.connect(Some("client"));
         // Not one request fails on the way.
@@ -270,7 +271,7 @@ fn a_session_that_does_not_begin_is_waited_for_ten_seconds() {
     // Without a password every connection counted as logged in from the start, so this one stayed.
     let secured = Secured::start(&[]);
     let mut silent = TcpStream::connect(("127.0.0.1", secured.port)).unwrap();
-    silent.set_read_timeout(Some(2 * PATIENCE)).unwrap();
+    silent.set_read_timeout(Some(2 * TIMEOUT)).unwrap();
     let began = Instant::now();
     // It may say goodbye in TLS' own words before it ends.
     let mut goodbye = Vec::new();
@@ -311,20 +312,14 @@ fn a_choice_that_cannot_be_kept_and_a_missing_file_stop_the_start_by_name() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn redis_cli_speaks_tls_with_it() {
     let secured = Secured::start(&[]);
     let port = secured.port.to_string();
     let path = |file| secured.authority.path(file);
-    let done = std::process::Command::new("redis-cli")
+    let done = std::process::Command::new(programs::redis("redis-cli"))
         .args(["-h", "localhost", "-p", &port, "--tls", "--cacert", &path("ca.crt")])
         .args(["--cert", &path("client.crt"), "--key", &path("client.key"), "PING"])
         .output();
-    match done {
-        Ok(done) => assert_eq!(String::from_utf8_lossy(&done.stdout).trim(), "PONG"),
-        Err(error) => {
-            let required = std::env::var("HOLDFAST_PEERS").is_ok_and(|value| value == "required");
-            assert!(!required, "redis-cli cannot be started: {error}");
-            println!("SKIPPED: redis-cli cannot be started: {error}");
-        }
-    }
+    assert_eq!(String::from_utf8_lossy(&done.unwrap().stdout).trim(), "PONG");
 }

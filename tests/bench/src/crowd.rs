@@ -12,7 +12,7 @@ use holdfast_wire::resp::request;
 
 use crate::Failure;
 use crate::client::Client;
-use crate::histogram::Histogram;
+use crate::latency::{self, quantile_us};
 use crate::servers::{Program, Server};
 
 /// Connections that say nothing.
@@ -99,14 +99,14 @@ fn settle(client: &mut Client) -> Result<(), Failure> {
 fn latencies(client: &mut Client, runs: usize, seconds: f64) -> Result<Vec<f64>, Failure> {
     let mut all = Vec::new();
     for _ in 0..runs {
-        let mut histogram = Histogram::new();
+        let mut histogram = latency::histogram()?;
         let end = Instant::now() + Duration::from_secs_f64(seconds);
         while Instant::now() < end {
             let began = Instant::now();
             client.ask(&["GET", "small"])?;
-            histogram.add(began.elapsed().as_nanos() as u64, 1);
+            histogram.saturating_record(began.elapsed().as_nanos() as u64);
         }
-        all.push(histogram.quantile_us(0.99));
+        all.push(quantile_us(&histogram, 0.99));
     }
     all.sort_by(f64::total_cmp);
     Ok(all)

@@ -13,7 +13,7 @@ use mio::{Events, Interest, Poll, Token};
 
 use crate::Failure;
 use crate::client::reply_bytes;
-use crate::histogram::Histogram;
+use crate::latency::{self, quantile_us};
 use crate::servers::Server;
 use crate::workloads::{Keys, Random, Workload};
 
@@ -196,7 +196,7 @@ pub fn run_until(
         connections.push(connection);
     }
     let mut scratch = vec![0; 64 * 1024];
-    let mut times = Histogram::new();
+    let mut times = latency::histogram()?;
     let (mut done, mut cpu_before) = (0_u64, None);
     let began = Instant::now();
     let warm = Duration::from_secs_f64(warm_s);
@@ -219,7 +219,7 @@ pub fn run_until(
                     done += workload.pipeline as u64;
                     if cpu_before.is_some() {
                         let nanos = connection.sent_at.elapsed().as_nanos() as u64;
-                        times.add(nanos, workload.pipeline as u64);
+                        times.saturating_record_n(nanos, workload.pipeline as u64);
                     }
                     connection.begin(workload, keys, &mut random)?;
                 }
@@ -231,8 +231,8 @@ pub fn run_until(
     Ok(Some(Run {
         per_second: done as f64 / seconds,
         cpu_us: cpu_ns as f64 / 1000.0 / done.max(1) as f64,
-        p50_us: times.quantile_us(0.5),
-        p99_us: times.quantile_us(0.99),
-        p999_us: times.quantile_us(0.999),
+        p50_us: quantile_us(&times, 0.5),
+        p99_us: quantile_us(&times, 0.99),
+        p999_us: quantile_us(&times, 0.999),
     }))
 }

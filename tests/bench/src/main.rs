@@ -19,7 +19,7 @@ mod client;
 mod confined;
 mod crowd;
 mod growth;
-mod histogram;
+mod latency;
 mod load;
 mod memory;
 mod pace;

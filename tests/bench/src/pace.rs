@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use mio::{Events, Interest, Poll, Token};
 
 use crate::Failure;
-use crate::histogram::Histogram;
+use crate::latency::{self, quantile_us};
 use crate::load::{Connection, Seen, Shape};
 use crate::servers::Server;
 use crate::workloads::{Keys, Random, Workload};
@@ -53,7 +53,7 @@ pub fn run(
         all.push((connection, VecDeque::new()));
     }
     let mut scratch = vec![0; 64 * 1024];
-    let mut times = Histogram::new();
+    let mut times = latency::histogram()?;
     let total = (shape.seconds * per_second) as u64;
     let measured_from = (total as f64 * WARM_UP) as u64;
     let due = |number: u64| Duration::from_secs_f64(number as f64 / per_second);
@@ -85,14 +85,14 @@ pub fn run(
             for number in waiting.drain(..missing - connection.missing) {
                 done += 1;
                 if number >= measured_from {
-                    times.add(now.saturating_sub(due(number)).as_nanos() as u64, 1);
+                    times.saturating_record(now.saturating_sub(due(number)).as_nanos() as u64);
                 }
             }
         }
     }
     Ok(Some(Paced {
-        p50_us: times.quantile_us(0.5),
-        p99_us: times.quantile_us(0.99),
-        p999_us: times.quantile_us(0.999),
+        p50_us: quantile_us(&times, 0.5),
+        p99_us: quantile_us(&times, 0.99),
+        p999_us: quantile_us(&times, 0.999),
     }))
 }

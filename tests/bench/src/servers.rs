@@ -4,8 +4,10 @@
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+use holdfast_testkit::Process;
 
 use crate::Failure;
 use crate::client::Client;
@@ -30,7 +32,7 @@ pub struct Program {
 
 /// A server that runs until this is dropped.
 pub struct Server {
-    child: Child,
+    process: Process,
     port: u16,
     // Removed when the server has ended.
     dir: tempfile::TempDir,
@@ -68,35 +70,41 @@ impl Program {
         if let Ok(refusal) = server.client()?.ask(&["SHUTDOWN", "NOSAVE", "NOW"]) {
             return Err(String::from_utf8_lossy(&refusal).into_owned().into());
         }
-        server.child.wait()?;
+        server.process.wait_for(START).ok_or("the server does not exit")?;
         let began = Instant::now();
-        server.child = self.spawn(server.dir.path(), options)?;
+        server.process = self.spawn(server.dir.path(), options)?;
         server.first_client()?;
         Ok(began.elapsed())
     }
 
-    fn spawn(&self, dir: &Path, options: &[&str]) -> Result<Child, Failure> {
+    fn spawn(&self, dir: &Path, options: &[&str]) -> Result<Process, Failure> {
         if TcpStream::connect(("127.0.0.1", self.port)).is_ok() {
             return Err(format!("somebody listens on port {} already", self.port).into());
         }
         let port = self.port.to_string();
-        let mut command = Command::new(&self.path);
-        if let Some(core) = self.core {
-            command = Command::new("taskset");
-            command.args(["-c", &core.to_string()]).arg(&self.path);
-        }
-        command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]);
-        command.arg("--dir").arg(dir).args(options);
+        let mut process = Process::new(&self.path, dir);
+        process.add_args(&["--port", &port, "--bind", "127.0.0.1", "--save", ""]);
+        process.add_args(&["--appendonly", "no", "--dir", &dir.to_string_lossy()]);
+        process.add_args(options);
         if self.cluster {
-            command.args(["--cluster-enabled", "yes", "--cluster-require-full-coverage", "no"]);
+            process.add_args(&[
+                "--cluster-enabled",
+                "yes",
+                "--cluster-require-full-coverage",
+                "no",
+            ]);
         }
-        Ok(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
+        match self.core {
+            Some(core) => process.spawn(&["taskset", "-c", &core.to_string()])?,
+            None => process.spawn(&[])?,
+        }
+        Ok(process)
     }
 
     /// [`Program::start`] with more directives.
     pub fn start_with(&self, options: &[&str]) -> Result<Server, Failure> {
         let dir = tempfile::tempdir()?;
-        let server = Server { child: self.spawn(dir.path(), options)?, port: self.port, dir };
+        let server = Server { process: self.spawn(dir.path(), options)?, port: self.port, dir };
         let began = Instant::now();
         let mut client = server.first_client()?;
         if self.cluster {
@@ -136,13 +144,14 @@ impl Server {
     pub fn pin_first_thread(&self, core: usize) -> Result<(), Failure> {
         let mut cores = rustix::thread::CpuSet::new();
         cores.set(core);
-        let thread = rustix::process::Pid::from_child(&self.child);
+        let thread =
+            rustix::process::Pid::from_raw(self.process() as i32).ok_or("it has exited")?;
         Ok(rustix::thread::sched_setaffinity(Some(thread), &cores)?)
     }
 
     /// The number of its process.
     pub fn process(&self) -> u32 {
-        self.child.id()
+        self.process.pid().unwrap_or_default()
     }
 
     /// Its port.
@@ -153,7 +162,7 @@ impl Server {
     /// Processor time of all its threads so far, in nanoseconds.
     pub fn cpu_ns(&self) -> Result<u64, Failure> {
         let mut total = 0;
-        for thread in std::fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", self.process()))? {
             // A snapshot's thread may just have ended.
             let Ok(text) = std::fs::read_to_string(thread?.path().join("schedstat")) else {
                 continue;
@@ -165,17 +174,17 @@ impl Server {
 
     /// Its memory as the kernel counts it.
     pub fn rss_bytes(&self) -> Result<u64, Failure> {
-        self.status_bytes("VmRSS:")
+        Ok(self.process.status("VmRSS")? * 1024)
     }
 
     /// The highest that this was since [`Server::reset_peak`].
     pub fn peak_bytes(&self) -> Result<u64, Failure> {
-        self.status_bytes("VmHWM:")
+        Ok(self.process.status("VmHWM")? * 1024)
     }
 
     /// Lowers its peak to the memory that it has now.
     pub fn reset_peak(&self) -> Result<(), Failure> {
-        Ok(std::fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5")?)
+        Ok(std::fs::write(format!("/proc/{}/clear_refs", self.process()), "5")?)
     }
 
     /// Waits until all its threads sleep. It has then consumed what it was sent, and finished what
@@ -193,27 +202,12 @@ impl Server {
     }
 
     fn is_busy(&self) -> Result<bool, Failure> {
-        for thread in std::fs::read_dir(format!("/proc/{}/task", self.child.id()))? {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", self.process()))? {
             let stat = std::fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
             if stat.contains(") R ") || stat.contains(") D ") {
                 return Ok(true);
             }
         }
         Ok(false)
-    }
-
-    fn status_bytes(&self, field: &str) -> Result<u64, Failure> {
-        let text = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = text.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
-        let kib = line.split_whitespace().next().unwrap_or_default().parse::<u64>()?;
-        Ok(kib * 1024)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // It may have ended by itself; there is nothing to save.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -150,7 +150,7 @@ impl Writer {
 
 /// The peak of the resident set without the program's code, of which a debug build has much.
 pub(super) fn peak_bytes(node: &Node) -> u64 {
-    (node.status("VmHWM:") - node.status("RssFile:")).max(node.status("RssAnon:")) * 1024
+    (node.status("VmHWM") - node.status("RssFile")).max(node.status("RssAnon")) * 1024
 }
 
 /// `HOLDFAST_MAXMEMORY_MB=200 cargo test --release ... -- --nocapture shapes` is a measurement.
@@ -169,7 +169,7 @@ fn assert_growth(shapes: &[(&str, Shape)], megabytes: u64, is_cluster: bool) {
             assert_eq!(client.ask("CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
             eventually("it serves", || client.ask("CLUSTER INFO").contains("cluster_state:ok"));
         }
-        let before = node.status("RssAnon:") * 1024;
+        let before = node.status("RssAnon") * 1024;
         let mut writer = Writer::new(*shape);
         writer.fill(&mut client);
         let growth = (peak_bytes(&node) - before) as f64 / maxmemory as f64;

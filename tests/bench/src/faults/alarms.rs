@@ -15,7 +15,7 @@ use holdfast_wire::slot::key_slot;
 use rustix::process::Signal;
 
 use crate::Failure;
-use crate::client::{Client, text};
+use crate::client::{connect, text};
 use crate::episodes::{self, Load};
 use crate::ledger::Verdict;
 use crate::marks::Marks;
@@ -126,11 +126,11 @@ fn highest_epoch(cluster: &Cluster) -> Result<u64, Failure> {
 /// A script that does nothing but count, for the wanted time at least: the pace of the machine is
 /// known only afterwards.
 fn compute(server: &Server) -> Result<(), Failure> {
-    let mut client = Client::open(WATCHER, server.address(), PATIENCE)?;
+    let mut client = connect(WATCHER, server.address(), PATIENCE)?;
     let mut count = |steps: u64| -> Result<Duration, Failure> {
         let script = format!("local n = 0 for i = 1, {steps} do n = n + i % 7 end return n");
         let began = Instant::now();
-        match client.ask(&["EVAL", &script, "0"])? {
+        match client.request(&["EVAL", &script, "0"])? {
             Value::Error(error) => Err(String::from_utf8_lossy(&error).into_owned().into()),
             _ => Ok(began.elapsed()),
         }
@@ -159,16 +159,16 @@ fn throttle(server: &Server) -> Result<(), Failure> {
 /// Two gigabytes for the first shard.
 fn fill(cluster: &Cluster) -> Result<(), Failure> {
     let primary = server(cluster, cluster.roles(0)?.0)?;
-    let mut client = Client::open(WATCHER, primary.address(), PATIENCE)?;
+    let mut client = connect(WATCHER, primary.address(), PATIENCE)?;
     let value = "v".repeat(VALUE_BYTES);
     let names = (0u64..).map(|n| format!("copied:{n}"));
     let ours = names.filter(|name| (BORDERS[0]..BORDERS[1]).contains(&key_slot(name.as_bytes()).0));
     let ours: Vec<String> = ours.take(VALUES).collect();
     for part in ours.chunks(100) {
         let sets = part.iter().flat_map(|key| request::encode(&["SET", key, &value]));
-        client.say(&sets.collect::<Vec<u8>>())?;
+        client.write(&sets.collect::<Vec<u8>>())?;
         for _ in part {
-            if let said @ Value::Error(_) = client.hear()? {
+            if let said @ Value::Error(_) = client.receive()? {
                 return Err(text(&said).into());
             }
         }
@@ -194,7 +194,7 @@ fn copy(cluster: &mut Cluster, program: &Rc<Program>) -> Result<(), Failure> {
     let id = text(&server(cluster, new)?.ask("CLUSTER MYID")?);
     if let Some(new) = cluster.servers.get_mut(new) {
         new.signal(Signal::TERM)?;
-        new.bury(Duration::from_secs(20))?;
+        new.reap(Duration::from_secs(20));
     }
     for other in cluster.servers.iter().filter(|server| server.is_alive()) {
         other.order(&format!("CLUSTER FORGET {id}"))?;

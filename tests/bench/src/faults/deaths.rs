@@ -20,7 +20,7 @@ use holdfast_wire::resp::{Value, request};
 use rustix::process::Signal;
 
 use crate::Failure;
-use crate::client::{Client, text};
+use crate::client::{connect, text};
 use crate::episodes::beside;
 use crate::journey::wait;
 use crate::ledger::{self, Verdict};
@@ -114,12 +114,12 @@ pub fn run(cluster: &mut Cluster) -> Result<(), Failure> {
 
 fn fill(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
-    let mut client = Client::open(beside(owner.ip), owner.address(), PATIENCE)?;
+    let mut client = connect(beside(owner.ip), owner.address(), PATIENCE)?;
     for part in keys.chunks(1000) {
         let sets = part.iter().flat_map(|key| request::encode(&["SET", key, key]));
-        client.say(&sets.collect::<Vec<u8>>())?;
+        client.write(&sets.collect::<Vec<u8>>())?;
         for _ in part {
-            client.hear()?;
+            client.receive()?;
         }
     }
     Ok(())
@@ -166,7 +166,7 @@ fn one(
         cluster.servers.get(*n).ok_or("no such server")?.signal(Signal::KILL)?;
     }
     for n in &victims {
-        cluster.servers.get_mut(*n).ok_or("no such server")?.bury(PATIENCE)?;
+        cluster.servers.get_mut(*n).ok_or("no such server")?.reap(PATIENCE);
     }
     for n in [source, target].iter().filter(|n| !victims.contains(n)) {
         cluster.servers.get(*n).ok_or("no such server")?.order("DEBUG MIGRATION-HOLD 0")?;
@@ -225,12 +225,12 @@ fn begin(cluster: &Cluster, stage: Stage, source: usize, target: usize) -> Resul
 /// Every key is at the owner and its replica, and nowhere else.
 fn check(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
-    let mut client = Client::open(beside(owner.ip), owner.address(), PATIENCE)?;
+    let mut client = connect(beside(owner.ip), owner.address(), PATIENCE)?;
     for part in keys.chunks(1000) {
         let gets = part.iter().flat_map(|key| request::encode(&["GET", key]));
-        client.say(&gets.collect::<Vec<u8>>())?;
+        client.write(&gets.collect::<Vec<u8>>())?;
         for key in part {
-            let said = text(&client.hear()?);
+            let said = text(&client.receive()?);
             if said != *key {
                 return Err(format!("{key} is {said:?} at {}", owner.ip).into());
             }

@@ -192,7 +192,8 @@ fn strike(
     match fault {
         Fault::Kill => {
             server.signal(Signal::KILL)?;
-            server.bury(Duration::from_secs(10))
+            server.reap(Duration::from_secs(10));
+            Ok(())
         }
         Fault::Stop => server.signal(Signal::STOP),
         Fault::Terminate => server.signal(Signal::TERM),
@@ -221,7 +222,7 @@ fn relieve(cluster: &mut Cluster, fault: Fault, primary: usize) -> Result<(), Fa
         Fault::Cut | Fault::Mute | Fault::Deaf | Fault::Flap => network::mend(),
         Fault::Kill => cluster.start(primary),
         Fault::Terminate => {
-            server.bury(Duration::from_secs(15))?;
+            server.reap(Duration::from_secs(15));
             cluster.start(primary)
         }
         Fault::HandOver => Ok(()),

@@ -118,7 +118,7 @@ fn replace(cluster: &mut Cluster, shard: usize, old: &[usize]) -> Result<(), Fai
         wait("an old primary steps down", || Ok(server(cluster, n)?.role()?.0 != "master"))?;
         if let Some(server) = cluster.servers.get_mut(n) {
             server.signal(Signal::TERM)?;
-            server.bury(Duration::from_secs(20))?;
+            server.reap(Duration::from_secs(20));
         }
         for other in cluster.servers.iter().filter(|server| server.is_alive()) {
             other.order(&format!("CLUSTER FORGET {id}"))?;

@@ -18,7 +18,7 @@ use holdfast_wire::resp::{Value, request};
 use holdfast_wire::slot::key_slot;
 
 use crate::Failure;
-use crate::client::{Client, text};
+use crate::client::{connect, text};
 use crate::nodes::{BORDERS, Cluster, SHARDS};
 
 /// The first half of the first shard's slots.
@@ -84,7 +84,7 @@ fn push(
 ) -> io::Result<Seen> {
     let mut seen = Seen { counts: vec![0; keys.len()], ..Seen::default() };
     let requests: Vec<Vec<u8>> = keys.iter().map(|key| request::encode(&["INCR", key])).collect();
-    let mut client = Client::open(from, owner, PATIENCE)?;
+    let mut client = connect(from, owner, PATIENCE)?;
     let mut next = 0;
     while !over.load(Relaxed) {
         let mut waiting: Vec<usize> = (next..next + DEPTH).map(|n| n % keys.len()).collect();
@@ -93,11 +93,11 @@ fn push(
         while !waiting.is_empty() {
             let bytes: Vec<u8> =
                 waiting.iter().filter_map(|n| requests.get(*n)).flatten().copied().collect();
-            client.say(&bytes)?;
+            client.write(&bytes)?;
             let mut refused = Vec::new();
             let mut moved = None;
             for n in waiting {
-                match (client.hear()?, seen.counts.get_mut(n)) {
+                match (client.receive()?, seen.counts.get_mut(n)) {
                     (Value::Integer(_), Some(count)) => *count += 1,
                     (said, _) => {
                         let said = text(&said);
@@ -114,7 +114,7 @@ fn push(
             waiting = refused;
             if let Some(new) = moved.filter(|new| *new != owner) {
                 owner = new;
-                client = Client::open(from, owner, PATIENCE)?;
+                client = connect(from, owner, PATIENCE)?;
             }
         }
         seen.answered.push((Instant::now(), began.elapsed(), DEPTH));
@@ -145,7 +145,7 @@ impl Pusher {
 pub fn fill(cluster: &Cluster, fields: usize) -> Result<(), Failure> {
     let (primary, _) = cluster.roles(0)?;
     let address = cluster.servers.get(primary).ok_or("no such server")?.address();
-    let mut client = Client::open(Ipv4Addr::new(127, 0, 0, 9), address, PATIENCE)?;
+    let mut client = connect(Ipv4Addr::new(127, 0, 0, 9), address, PATIENCE)?;
     let value = "v".repeat(VALUE_BYTES);
     let names = names(0..MOVING, VALUES);
     let large = format!("{{{}}}:large", names.first().ok_or("no name")?);
@@ -154,9 +154,9 @@ pub fn fill(cluster: &Cluster, fields: usize) -> Result<(), Failure> {
     let mut requests = sets.chain(fields).peekable();
     while requests.peek().is_some() {
         let part: Vec<Vec<u8>> = requests.by_ref().take(1000).collect();
-        client.say(&part.concat())?;
+        client.write(&part.concat())?;
         for _ in part {
-            client.hear()?;
+            client.receive()?;
         }
     }
     Ok(())

@@ -4,18 +4,18 @@
 //! the primary changes, and others may take their place. Their processes die with this one, however
 //! it ends. Not known here: faults, load.
 
-use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use holdfast_testkit::Process;
 use holdfast_wire::resp::Value;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::Failure;
-use crate::client::{Client, text};
+use crate::client::{connect, text};
 
 /// Shards; each has a primary and a replica.
 pub const SHARDS: usize = 3;
@@ -52,9 +52,8 @@ impl Program {
 pub struct Server {
     /// Its address, and the one it connects from.
     pub ip: Ipv4Addr,
-    program: Rc<Program>,
     dir: PathBuf,
-    child: Option<Child>,
+    process: Process,
 }
 
 /// The cluster.
@@ -74,9 +73,9 @@ impl Server {
 
     /// One question on a connection of its own.
     pub fn ask(&self, words: &str) -> Result<Value, Failure> {
-        let mut client = Client::open(WATCHER, self.address(), ANSWER)?;
+        let mut client = connect(WATCHER, self.address(), ANSWER)?;
         let words: Vec<&str> = words.split(' ').collect();
-        Ok(client.ask(&words)?)
+        Ok(client.request(&words)?)
     }
 
     /// An order that must be obeyed.
@@ -133,26 +132,18 @@ impl Server {
 
     /// True while its process should run.
     pub fn is_alive(&self) -> bool {
-        self.child.is_some()
+        self.pid().is_some()
     }
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) -> Result<(), Failure> {
-        let pid = self.child.as_ref().and_then(|child| Pid::from_raw(child.id() as i32));
-        Ok(kill_process(pid.ok_or("the server is dead already")?, signal)?)
+        Ok(self.process.send_signal(signal)?)
     }
 
-    /// Waits for the end of a process that was told to end, and kills one that does not.
-    pub fn bury(&mut self, patience: Duration) -> Result<(), Failure> {
-        let Some(mut child) = self.child.take() else { return Ok(()) };
-        let began = Instant::now();
-        while child.try_wait()?.is_none() {
-            if began.elapsed() > patience {
-                child.kill()?;
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Ok(())
+    /// Waits for the process to exit, and kills it after `timeout`.
+    pub fn reap(&mut self, timeout: Duration) {
+        self.process.wait_for(timeout);
+        self.process.kill();
     }
 
     /// Waits until it says that all slots are served and, as a replica, that it is in sync.
@@ -173,7 +164,7 @@ impl Server {
 
     /// Its process.
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.process.pid()
     }
 
     /// Whether its nodes.conf says that it has keys of other nodes' slots.
@@ -184,13 +175,6 @@ impl Server {
     /// Its log.
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // It may have ended by itself; there is nothing to save.
-        let _ = self.bury(Duration::ZERO);
     }
 }
 
@@ -226,7 +210,16 @@ impl Cluster {
         let dir = self.root.path().join(n.to_string());
         std::fs::create_dir(&dir)?;
         let ip = Ipv4Addr::new(127, 0, 0, 11 + n as u8);
-        self.servers.push(Server { ip, program: Rc::clone(program), dir, child: None });
+        let (host, port) = (ip.to_string(), PORT.to_string());
+        let mut process = Process::new(&program.path, &dir);
+        for directive in ["--bind", "--bind-source-addr", "--cluster-announce-ip"] {
+            process.add_args(&[directive, &host]);
+        }
+        process.add_args(&["--port", &port, "--cluster-enabled", "yes", "--save", ""]);
+        process.add_args(&["--appendonly", "no", "--protected-mode", "no"]);
+        process.add_args(&["--repl-diskless-sync-delay", "0", "--dir", &dir.to_string_lossy()]);
+        process.add_args(&program.options);
+        self.servers.push(Server { ip, dir, process });
         self.start(n)?;
         Ok(n)
     }
@@ -234,17 +227,7 @@ impl Cluster {
     /// Starts a server, again with its old configuration if it had one.
     pub fn start(&mut self, n: usize) -> Result<(), Failure> {
         let Some(server) = self.servers.get_mut(n) else { return Err("no such server".into()) };
-        let (ip, port) = (server.ip.to_string(), PORT.to_string());
-        let log = File::options().create(true).append(true).open(server.log())?;
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]).arg(&server.program.path);
-        command.args(["--bind", &ip, "--bind-source-addr", &ip, "--cluster-announce-ip", &ip]);
-        command.args(["--port", &port, "--cluster-enabled", "yes", "--save", ""]);
-        command.args(["--appendonly", "no", "--protected-mode", "no"]);
-        command.args(["--repl-diskless-sync-delay", "0"]).arg("--dir").arg(&server.dir);
-        command.args(&server.program.options);
-        command.env("TZ", "UTC").stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log);
-        server.child = Some(command.spawn()?);
+        server.process.spawn(&["env", "TZ=UTC", "setpriv", "--pdeathsig", "KILL"])?;
         let began = Instant::now();
         while server.ask("PING").map_or(true, |said| text(&said) != "PONG") {
             if began.elapsed() > WHOLE {

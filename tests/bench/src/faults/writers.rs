@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_wire::resp::Value;
 
-use crate::client::Client;
+use crate::client::connect;
 
 /// Between two writes, and between two questions to one who does not take them.
 const PACE: Duration = Duration::from_millis(1);
@@ -66,10 +66,10 @@ impl Writer {
             let (mut id, mut client) = (first_id, None);
             while !over.load(Relaxed) {
                 if client.is_none() {
-                    client = Client::open(from, to, PATIENCE).ok();
+                    client = connect(from, to, PATIENCE).ok();
                 }
                 if let Some(open) = &mut client {
-                    let said = open.ask(&["RPUSH", &key, &id.to_string()]);
+                    let said = open.request(&["RPUSH", &key, &id.to_string()]);
                     if note(&seen, id, said) {
                         client = None;
                     }

@@ -436,9 +436,9 @@ fn settings(call: &str, speaker: &mut Speaker) -> Option<String> {
 /// What our node answers otherwise than a peer, where we do not mean to.
 fn differences(dialect: Dialect, calls: &[String], look: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
-    let Some(peer) = dialect.start(&[]) else { return found };
+    let peer = dialect.start(&[]);
     let ours = Path::new(env!("CARGO_BIN_EXE_conformance-node"));
-    let ours = Server::start(ours, dialect.our_arguments()).expect("our node starts");
+    let ours = Server::start(ours, dialect.our_arguments());
     for protocol in ["2", "3"] {
         let (mut ours, mut peer) = (ours.speaker().unwrap(), peer.speaker().unwrap());
         let clean = set_up(&mut peer, protocol, look);
@@ -472,12 +472,14 @@ fn differences(dialect: Dialect, calls: &[String], look: &[&str]) -> Vec<String>
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn edge_values_of_numbers_are_answered_as_redis_does() {
     let found = differences(Dialect::Redis7, &variants(CALLS), LOOK);
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));
 }
 
 #[test]
+#[ignore = "needs Valkey 9"]
 fn edge_values_of_later_commands_are_answered_as_valkey_does() {
     let found = differences(Dialect::Valkey9, &variants(LATER_CALLS), LATER_LOOK);
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));

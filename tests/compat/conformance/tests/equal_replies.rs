@@ -10,9 +10,9 @@ use holdfast_conformance::{Line, dialects_of_file, differences, read_dialogue};
 fn check(name: &str, dialects: &[Dialect], lines: &[Line]) {
     let mut found = Vec::new();
     for dialect in dialects {
-        let Some(peer) = dialect.start(&[]) else { continue };
+        let peer = dialect.start(&[]);
         let ours = Path::new(env!("CARGO_BIN_EXE_conformance-node"));
-        let ours = Server::start(ours, dialect.our_arguments()).expect("our node starts");
+        let ours = Server::start(ours, dialect.our_arguments());
         for protocol in ["2", "3"] {
             let mut ours = ours.speaker().expect("our node accepts");
             let mut peer = peer.speaker().expect("the peer accepts");
@@ -32,86 +32,103 @@ fn check_file(name: &str) {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn strings_are_answered_as_redis_does() {
     check_file("strings.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn hashes_are_answered_as_redis_does() {
     check_file("hashes.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn sets_are_answered_as_redis_does() {
     check_file("sets.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn sorted_sets_are_answered_as_redis_does() {
     check_file("sorted_sets.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn places_are_answered_as_redis_does() {
     check_file("geo.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn collections_are_sorted_as_redis_does() {
     check_file("sort.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn lists_are_answered_as_redis_does() {
     check_file("lists.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn streams_are_answered_as_redis_does() {
     check_file("streams.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn scripts_are_answered_as_redis_does() {
     check_file("scripts.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn libraries_of_scripts_are_answered_as_redis_does() {
     check_file("script_libraries.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn estimated_numbers_are_answered_as_redis_does() {
     check_file("hyperloglogs.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn functions_are_answered_as_redis_does() {
     check_file("functions.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn keys_and_expiry_are_answered_as_redis_does() {
     check_file("keys.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn transactions_and_connections_are_answered_as_redis_does() {
     check_file("connections.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn bits_are_answered_as_redis_does() {
     check_file("bits.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn users_are_answered_as_redis_does() {
     check_file("users.txt");
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn hyperloglogs_are_answered_as_redis_does() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("dialogues/hyperloglogs.txt");
     let mut text = std::fs::read_to_string(path).expect("the dialogue is there");
@@ -131,16 +148,19 @@ fn hyperloglogs_are_answered_as_redis_does() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn messages_and_tracking_are_answered_as_redis_does() {
     check_file("pubsub.txt");
 }
 
 #[test]
+#[ignore = "needs Valkey 9"]
 fn fields_that_expire_are_answered_as_valkey_does() {
     check_file("hash_fields.txt");
 }
 
 #[test]
+#[ignore = "needs Valkey 9"]
 fn commands_of_valkey_are_answered_as_it_does() {
     check_file("valkey.txt");
 }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_conformance::peers::{Dialect, Server, ours_and_peer};
+use holdfast_conformance::peers::{Dialect, Server};
 use holdfast_conformance::{Reply, Speaker};
 
 /// Facts of commands by a name such as `set flags`.
@@ -171,10 +171,12 @@ fn facts_of(port: u16) -> Facts {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn commands_are_described_as_redis_describes_them() {
-    let program = env!("CARGO_BIN_EXE_conformance-node");
-    let Some((ours, peer)) = ours_and_peer(program).expect("the servers start") else { return };
-    let (ours, theirs) = (facts_of(ours.port), facts_of(peer.port));
+    let program = std::path::Path::new(env!("CARGO_BIN_EXE_conformance-node"));
+    let peer = Dialect::Redis7.start(&[]);
+    let ours = Server::start(program, Dialect::Redis7.our_arguments());
+    let (ours, theirs) = (facts_of(ours.port()), facts_of(peer.port()));
     let mut found = Vec::new();
     let mut shared = 0;
     for (name, expected) in &theirs {
@@ -212,16 +214,14 @@ fn without_display_text(said: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0 and Valkey 9"]
 fn later_commands_are_described_as_valkey_describes_them() {
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_conformance-node"));
-    let (Some(redis), Some(valkey)) = (Dialect::Redis7.start(&[]), Dialect::Valkey9.start(&[]))
-    else {
-        return;
-    };
-    let ours = Server::start(program, &[]).expect("our node starts");
-    let (ours, redis) = (facts_of(ours.port), facts_of(redis.port));
+    let (redis, valkey) = (Dialect::Redis7.start(&[]), Dialect::Valkey9.start(&[]));
+    let ours = Server::start(program, &[]);
+    let (ours, redis) = (facts_of(ours.port()), facts_of(redis.port()));
     let mut found = Vec::new();
-    for (name, expected) in facts_of(valkey.port) {
+    for (name, expected) in facts_of(valkey.port()) {
         let expected = without_display_text(&expected);
         let (command, fact) = name.split_once(' ').unwrap_or((&name, ""));
         let arity = format!("{command} arity");

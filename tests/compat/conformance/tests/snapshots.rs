@@ -126,7 +126,7 @@ fn without_times(mut facts: Vec<String>) -> Vec<String> {
 
 fn ours(dialect: Dialect, dir: tempfile::TempDir) -> Server {
     let program = Path::new(env!("CARGO_BIN_EXE_conformance-node"));
-    Server::start_in(dir, program, dialect.our_arguments()).expect("our node starts")
+    Server::start_in(dir, program, dialect.our_arguments())
 }
 
 /// A folder with the snapshot of a server.
@@ -148,7 +148,7 @@ fn fill(server: &Server, more: &str) {
 }
 
 fn there_and_back(dialect: Dialect, more: &str) {
-    let Some(peer) = dialect.start(&[]) else { return };
+    let peer = dialect.start(&[]);
     fill(&peer, more);
     let expected = holds(&peer);
     let loaded = ours(dialect, snapshot_of(&peer));
@@ -158,7 +158,7 @@ fn there_and_back(dialect: Dialect, more: &str) {
         "ours loads {dialect}"
     );
     // And back: what we have loaded and written, the peer loads.
-    let again = dialect.start_in(snapshot_of(&loaded), &[]).expect("the peer loads our snapshot");
+    let again = dialect.start_in(snapshot_of(&loaded), &[]);
     assert_eq!(
         without_times(holds(&again)),
         without_times(expected.clone()),
@@ -187,6 +187,7 @@ fn files_of(server: &Server) -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn each_peer_and_we_load_each_others_append_only_files() {
     let program = Path::new(env!("CARGO_BIN_EXE_conformance-node"));
     // Redis 7.0 does not log how far a group has read.
@@ -198,38 +199,42 @@ fn each_peer_and_we_load_each_others_append_only_files() {
     for (dialect, more) in
         [(Dialect::Redis7, ""), (Dialect::Valkey8, ""), (Dialect::Valkey9, FIELDS)]
     {
-        let Some(peer) = dialect.start(LOGS) else { continue };
+        let peer = dialect.start(LOGS);
         let arguments = [dialect.our_arguments(), LOGS].concat();
-        let built = Server::start(program, &arguments).unwrap();
+        let built = Server::start(program, &arguments);
         fill(&peer, more);
         fill(&built, more);
         let expected = facts(&peer);
-        let loaded = Server::start_in(files_of(&peer), program, &arguments).unwrap();
+        let loaded = Server::start_in(files_of(&peer), program, &arguments);
         assert_eq!(facts(&loaded), expected, "ours loads {dialect}");
-        let again = dialect.start_in(files_of(&built), LOGS).unwrap();
+        let again = dialect.start_in(files_of(&built), LOGS);
         assert_eq!(facts(&again), expected, "{dialect} loads ours");
     }
 }
 
 #[test]
+#[ignore = "needs Redis 7.0"]
 fn redis_7_and_we_load_each_others_snapshots() {
     there_and_back(Dialect::Redis7, "");
 }
 
 #[test]
+#[ignore = "needs Valkey 8"]
 fn valkey_8_and_we_load_each_others_snapshots() {
     there_and_back(Dialect::Valkey8, "");
 }
 
 #[test]
+#[ignore = "needs Valkey 9"]
 fn valkey_9_and_we_load_each_others_snapshots() {
     there_and_back(Dialect::Valkey9, "");
 }
 
 #[test]
+#[ignore = "needs Valkey 9"]
 fn valkey_9_and_we_load_each_others_fields_that_expire() {
     there_and_back(Dialect::Valkey9, FIELDS);
-    let Some(peer) = Dialect::Valkey9.start(&[]) else { return };
+    let peer = Dialect::Valkey9.start(&[]);
     tell(&mut peer.speaker().unwrap(), FIELDS);
     let ours = ours(Dialect::Valkey9, snapshot_of(&peer));
     let look = "HPEXPIRETIME timed FIELDS 3 a b c\nHPEXPIRETIME timed2 FIELDS 2 x y\nHGET timed a";
@@ -253,9 +258,10 @@ fn a_peer_that_has_no_fields_that_expire_refuses_a_snapshot_with_them() {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
 fn payloads_of_every_value_change_hands() {
     for dialect in Dialect::ALL {
-        let Some(peer) = dialect.start(&[]) else { continue };
+        let peer = dialect.start(&[]);
         let ours = ours(dialect, tempfile::tempdir().unwrap());
         for (from, to) in [(&peer, &ours), (&ours, &peer)] {
             let (mut from, mut to) = (from.speaker().unwrap(), to.speaker().unwrap());

@@ -1,0 +1,41 @@
+//! Finds the programs that tests run. If one is missing, the test fails and says how to get it.
+
+use std::env;
+use std::path::PathBuf;
+
+/// The `holdfast-node` that cargo has built for this test.
+pub fn node() -> PathBuf {
+    let beside = || env::current_exe().unwrap().ancestors().nth(2).unwrap().join("holdfast-node");
+    env::var_os("CARGO_BIN_EXE_holdfast-node").map_or_else(beside, PathBuf::from)
+}
+
+/// A program of Redis 7.0, such as `redis-server` or `redis-cli`, from PATH.
+pub fn redis(name: &str) -> PathBuf {
+    on_path(name, "Redis 7.0 (Debian 12: redis-server and redis-tools)")
+}
+
+/// A program from PATH. `package` is what provides it.
+pub fn on_path(name: &str, package: &str) -> PathBuf {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let found = env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file());
+    found.unwrap_or_else(|| panic!("this test needs {name} on PATH: install {package}"))
+}
+
+/// `valkey-server` 8 or 9: `HOLDFAST_VALKEY8` or `HOLDFAST_VALKEY9`, or else the fetched one.
+pub fn valkey(major: u8) -> PathBuf {
+    let variable = format!("HOLDFAST_VALKEY{major}");
+    let fetched = || {
+        let home = || env::home_dir().unwrap_or_default().join(".cache/holdfast");
+        let cache = env::var_os("HOLDFAST_CACHE").map_or_else(home, PathBuf::from);
+        let folder = if major == 8 { "valkey-8-bin" } else { "valkey-9.1-conda/bin" };
+        cache.join("suites").join(folder).join("valkey-server")
+    };
+    let program = env::var_os(&variable).map_or_else(fetched, PathBuf::from);
+    assert!(
+        program.is_file(),
+        "this test needs Valkey {major}, and {} does not exist: run `tests/compat/suites/fetch \
+         valkey{major}`, or set {variable}",
+        program.display()
+    );
+    program
+}
