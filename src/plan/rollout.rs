@@ -80,8 +80,7 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
         match of_shard.max_by_key(|pod| (is_replica(pod), pod.ordinal)) {
             Some(pod) if is_replica(pod) => deletions.push(delete(pod, OUTDATED)),
             Some(pod) if !may_switch_over => {
-                let message =
-                    "the update waits until the updated replicas fit within their maxmemory";
+                let message = "the update waits until the updated replicas fit within maxmemory";
                 plan.wait(WaitingFor::Update, &pod.name, message.to_owned());
             }
             // One primary at a time, since two elections would spoil each other; and first, so that

@@ -107,6 +107,12 @@ fn of_step(step: &Step) -> Option<EventNote> {
             "NodeForgotten",
             format!("removed {node_id} from the cluster because it no longer exists"),
         ),
+        _ => return of_slot_step(step),
+    })
+}
+
+fn of_slot_step(step: &Step) -> Option<EventNote> {
+    Some(match step {
         Step::MigrateSlots { source, target, .. } => {
             note(false, "SlotsMoving", format!("migrating slots from {} to {target}", source.pod))
         }
