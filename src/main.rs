@@ -144,7 +144,7 @@ async fn run(args: RunArgs) -> Result<(), String> {
         match wait_for_signal().await {
             Ok(name) => tracing::info!(signal = name, "Received a signal; shutting down."),
             Err(e) => {
-                tracing::error!(error = %e, "Failed to install signal handlers; shutting down.")
+                tracing::error!(error = %e, "Failed to install signal handlers; shutting down.");
             }
         }
         stop.send_replace(true);

@@ -38,8 +38,8 @@ fn the_documented_reasons_are_those_that_the_operator_reports() {
     let first_cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
     let documented: BTreeSet<_> = first_cells.map(|(name, _)| name.to_owned()).collect();
     let reported = reported_names();
-    let missing = Vec::from_iter(reported.difference(&documented));
+    let missing = reported.difference(&documented).collect::<Vec<_>>();
     assert!(missing.is_empty(), "{PAGE} lacks {missing:?}");
-    let unused = Vec::from_iter(documented.difference(&reported));
+    let unused = documented.difference(&reported).collect::<Vec<_>>();
     assert!(unused.is_empty(), "{PAGE} lists {unused:?}, which src/report never reports");
 }

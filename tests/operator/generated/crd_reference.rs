@@ -122,7 +122,7 @@ fn constraints(schema: &Value) -> Vec<String> {
     let mut all: Vec<String> = bounds.into_iter().filter_map(range).collect();
     if let Some(values) = schema["enum"].as_array() {
         let values = values.iter().filter(|value| !value.is_null()).map(code);
-        all.push(format!("one of {}", Vec::from_iter(values).join(", ")));
+        all.push(format!("one of {}", values.collect::<Vec<_>>().join(", ")));
     }
     all.extend(schema.get("pattern").map(|pattern| format!("matches {}", code(pattern))));
     let of_items = schema.get("items").map(constraints).unwrap_or_default();

@@ -38,12 +38,12 @@ pub fn table<const N: usize>(
 
 /// Joins the lines of `text`, and escapes what Markdown would take for HTML or emphasis.
 pub fn prose(text: &str) -> String {
-    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let parts = text.split('`').enumerate().map(|(index, part)| {
         let is_code = index % 2 == 1;
         if is_code { part.to_owned() } else { part.replace('<', "&lt;").replace('*', "\\*") }
     });
-    Vec::from_iter(parts).join("`")
+    parts.collect::<Vec<_>>().join("`")
 }
 
 #[test]
