@@ -2,6 +2,7 @@
 //!
 //! Every accessor is total: a missing or mistyped field reads as empty. Not known here: kinds.
 
+use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 /// The value at a path of map keys.
@@ -99,53 +100,22 @@ pub fn is_terminating(object: &Value) -> bool {
 
 /// Milliseconds since 1970 as `2026-11-23T08:56:12Z`.
 pub fn rfc3339(ms: i64) -> String {
-    let seconds = ms.div_euclid(1000);
-    let (days, rest) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil(days);
-    let (hour, minute, second) = (rest / 3600, rest / 60 % 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    format!("{:.0}", timestamp(ms))
 }
 
-/// Milliseconds since 1970 with six digits of a second, as Leases and Events want it.
+/// Milliseconds since 1970 with six fractional digits, as Leases and Events require.
 pub fn rfc3339_micros(ms: i64) -> String {
-    let whole = rfc3339(ms);
-    format!("{}.{:03}000Z", whole.trim_end_matches('Z'), ms.rem_euclid(1000))
+    format!("{:.6}", timestamp(ms))
 }
 
-/// Reads both formats; None for anything else.
+/// Parses an RFC 3339 time into milliseconds since 1970.
 pub fn parse_rfc3339(text: &str) -> Option<i64> {
-    let number = |range: std::ops::Range<usize>| text.get(range)?.parse::<i64>().ok();
-    let days = days_from_civil(number(0..4)?, number(5..7)?, number(8..10)?);
-    let seconds = number(11..13)? * 3600 + number(14..16)? * 60 + number(17..19)?;
-    let ms = text
-        .get(20..23)
-        .filter(|_| text.get(19..20) == Some("."))
-        .map_or(Some(0), |digits| digits.parse().ok())?;
-    Some((days * 86_400 + seconds) * 1000 + ms)
+    text.parse().ok().map(Timestamp::as_millisecond)
 }
 
-/// Days since 1970 to a date of the Gregorian calendar. Eras of 400 years, years from March.
-fn civil(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
-}
-
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = year - i64::from(month <= 2);
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let month_from_march = if month > 2 { month - 3 } else { month + 9 };
-    let day_of_year = (153 * month_from_march + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
+/// Saturates at the years -9999 and 9999.
+fn timestamp(ms: i64) -> Timestamp {
+    Timestamp::from_millisecond(ms).unwrap_or(if ms < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }
 
 #[cfg(test)]
@@ -161,6 +131,8 @@ mod tests {
         for ms in [0, 951_782_400_000, 1_709_164_800_000, 1_795_424_172_345] {
             assert_eq!(parse_rfc3339(&rfc3339_micros(ms)), Some(ms));
         }
+        assert_eq!(rfc3339(1_795_424_172_999), "2026-11-23T08:56:12Z");
+        assert_eq!(parse_rfc3339("1970-01-01T01:00:01+01:00"), Some(1000));
         assert_eq!(parse_rfc3339("yesterday"), None);
     }
 
