@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use holdfast_api_store::Failure;
 use holdfast_api_store::patch::Patch;
 use holdfast_api_store::resource::ResourceType;
 use holdfast_api_store::table::{IncludeObject, render};
+use holdfast_api_store::{Failure, protobuf};
 use serde_json::{Value, json};
 
 /// How objects are shown to this client.
@@ -99,6 +99,7 @@ pub(super) fn object(content_type: &str, body: &[u8]) -> Result<Value, Failure> 
     match essence(content_type) {
         "" | "application/json" => json(body),
         "application/yaml" => yaml(body),
+        protobuf::MEDIA_TYPE => protobuf::decode(body),
         other => Err(unsupported(other)),
     }
 }

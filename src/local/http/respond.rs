@@ -131,10 +131,11 @@ impl ApiRequest<'_> {
             Method::GET => self.list(of, namespace.as_deref()),
             Method::POST => self.create(of, namespace.as_deref().unwrap_or("")),
             Method::DELETE => {
-                let options = self.delete_options()?;
+                let (options, dry_run) = self.delete_options()?;
                 let list = self.query.list_options()?;
                 self.server.api.write(|store, now| {
-                    let context = self.query.context(now, &self.client)?;
+                    let mut context = self.query.context(now, &self.client)?;
+                    context.dry_run |= dry_run;
                     store.delete_collection(of, namespace.as_deref(), &list, &options, &context)
                 })?;
                 Ok(reply(200, &success(json!({})), &[]))
@@ -220,9 +221,10 @@ impl ApiRequest<'_> {
         if !target.subresource.is_empty() {
             return Err(Failure::MethodNotAllowed);
         }
-        let options = self.delete_options()?;
+        let (options, dry_run) = self.delete_options()?;
         let (of, last, stands) = self.server.api.write(|store, now| {
-            let context = self.query.context(now, &self.client)?;
+            let mut context = self.query.context(now, &self.client)?;
+            context.dry_run |= dry_run;
             let of = store.type_of(&target.of)?;
             let last = store.delete(target, &options, &context)?;
             Ok::<_, Failure>((of, last, store.get(target).is_ok()))
@@ -235,8 +237,8 @@ impl ApiRequest<'_> {
         Ok(reply(200, &success(details), &[]))
     }
 
-    /// Options come in the body, in the query, or in both.
-    fn delete_options(&self) -> Result<DeleteOptions, Failure> {
+    /// The options from the body and the query, and whether the body asks for a dry run.
+    fn delete_options(&self) -> Result<(DeleteOptions, bool), Failure> {
         let body = if self.body.is_empty() {
             Value::Null
         } else {
@@ -257,12 +259,13 @@ impl ApiRequest<'_> {
             }
         };
         let in_query = self.query.number("gracePeriodSeconds");
-        Ok(DeleteOptions {
+        let options = DeleteOptions {
             grace_seconds: in_query.or_else(|| object::integer(&body, &["gracePeriodSeconds"])),
             propagation,
             uid: object::text(&body, &["preconditions", "uid"]).to_owned(),
             resource_version: object::text(&body, &["preconditions", "resourceVersion"]).to_owned(),
-        })
+        };
+        Ok((options, !object::items(&body, &["dryRun"]).is_empty()))
     }
 
     fn log(&self, target: &Target) -> Answer {
