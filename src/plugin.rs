@@ -6,6 +6,8 @@
 
 mod cli;
 mod connection;
+mod control_port;
+mod figures;
 mod forecast;
 mod logs;
 mod operations;
@@ -20,6 +22,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::config::KubeConfigOptions;
 use kube::{Api, Client, Config, ResourceExt};
@@ -27,6 +30,7 @@ use serde::Deserialize;
 
 use crate::api::{LABEL_CLUSTER, RebalancePolicy, RedisCluster, RedisClusterSpec};
 use crate::runtime::terminal::exit_code;
+use figures::{Current, Scope};
 
 /// Manage Holdfast RedisClusters.
 #[derive(Parser)]
@@ -71,6 +75,10 @@ enum Command {
         /// Show all conditions and slot ranges.
         #[arg(short, long)]
         verbose: bool,
+        /// Show keys, memory and lag as last stored in the status, without querying the nodes.
+        /// Querying needs permission to read the cluster's Secrets and to port-forward to its pods.
+        #[arg(long)]
+        cached: bool,
     },
     /// Preview a change: slots and bytes to move, and pods to add, remove or replace.
     Plan {
@@ -212,6 +220,7 @@ enum PluginError {
 }
 
 /// Where the answers come from, and how they are shown.
+#[derive(Clone)]
 struct Session {
     client: Client,
     namespace: String,
@@ -304,8 +313,8 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
     }
     let session = Session::open(&cli.global).await?;
     match cli.command {
-        Command::Status { name, all_namespaces, verbose } => {
-            show_status(&session, name, all_namespaces, verbose).await
+        Command::Status { name, all_namespaces, verbose, cached } => {
+            show_status(&session, name, all_namespaces, verbose, cached).await
         }
         Command::Plan { name, filename, shards, replicas } => {
             let cluster = session.cluster(&name).await?;
@@ -373,28 +382,46 @@ async fn show_status(
     name: Option<String>,
     all_namespaces: bool,
     verbose: bool,
+    cached: bool,
 ) -> Result<(), PluginError> {
-    if let Some(name) = name {
-        let cluster = session.cluster(&name).await?;
-        session.print(&cluster, || status::whole(&cluster, verbose, session.colours));
-        return Ok(());
-    }
-    let clusters =
-        if all_namespaces { Api::all(session.client.clone()) } else { session.clusters() };
-    let list = clusters.list(&kube::api::ListParams::default()).await;
-    let mut found = list.map_err(api_error("list RedisClusters".to_owned()))?.items;
-    found.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
-    session.print(&found, || {
+    let clusters = if let Some(name) = &name {
+        vec![session.cluster(name).await?]
+    } else {
+        let api =
+            if all_namespaces { Api::all(session.client.clone()) } else { session.clusters() };
+        let list = api.list(&ListParams::default()).await;
+        let mut found = list.map_err(api_error("list RedisClusters".to_owned()))?.items;
+        found.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
+        found
+    };
+    let is_overview = name.is_none() && !verbose && session.output == Output::Table;
+    let scope = match (cached, is_overview) {
+        (true, _) => Scope::None,
+        (false, true) => Scope::Primaries,
+        (false, false) => Scope::All,
+    };
+    let found = figures::refresh(session, clusters, scope).await;
+    let note = |current: &Current| current.note(Timestamp::now());
+    let notes: String = found.iter().map(note).collect();
+    let text = || {
         if found.is_empty() {
             let place = if all_namespaces { "any namespace" } else { &session.namespace };
             return format!("No RedisClusters found in {place}.\n");
         }
-        if verbose {
-            let whole = |cluster| status::whole(cluster, true, session.colours);
-            return found.iter().map(whole).collect::<Vec<_>>().join("\n");
+        if is_overview {
+            return status::overview(&found, all_namespaces, session.colours) + &notes;
         }
-        status::overview(&found, all_namespaces, session.colours)
-    });
+        let whole = |current| status::whole(current, verbose, session.colours) + &note(current);
+        found.iter().map(whole).collect::<Vec<_>>().join("\n")
+    };
+    let objects: Vec<_> = found.iter().map(|current| &current.cluster).collect();
+    match objects.as_slice() {
+        [object] if name.is_some() => session.print(object, text),
+        _ => session.print(&objects, text),
+    }
+    if session.output == Output::Json {
+        eprint!("{notes}");
+    }
     Ok(())
 }
 

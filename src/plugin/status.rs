@@ -6,9 +6,10 @@ use std::fmt::Write as _;
 
 use kube::ResourceExt;
 
+use super::figures::{Current, has_figures};
 use super::table::{Cell, Tone, bar, bytes, cell, paint, plain, table};
 use crate::api::conditions::ConditionType;
-use crate::api::{Operation, RedisCluster, RedisClusterStatus, ShardStatus};
+use crate::api::{Operation, RedisClusterStatus, ShardStatus};
 
 /// The tone of `status.phase`.
 fn of_phase(phase: &str) -> Tone {
@@ -24,17 +25,29 @@ fn phase(status: &RedisClusterStatus) -> Cell {
     cell(phase, of_phase(phase))
 }
 
+/// A figure that comes from these pods. An asterisk marks it if any of them did not supply it.
+fn figure<'a>(
+    value: impl ToString,
+    pods: impl IntoIterator<Item = &'a String>,
+    current: &Current,
+) -> Cell {
+    let is_stale = pods.into_iter().any(|pod| current.stale.contains_key(pod));
+    if is_stale { cell(value.to_string() + "*", Tone::Busy) } else { plain(value) }
+}
+
 /// A line for each cluster.
-pub(super) fn overview(clusters: &[RedisCluster], with_namespace: bool, colours: bool) -> String {
+pub(super) fn overview(clusters: &[Current], with_namespace: bool, colours: bool) -> String {
     let mut header =
         vec!["NAME", "STATUS", "SHARDS", "NODES", "SLOTS", "KEYS", "MEMORY", "OPERATION"];
     if with_namespace {
         header.insert(0, "NAMESPACE");
     }
-    let row = |cluster: &RedisCluster| {
+    let row = |current: &Current| {
+        let cluster = &current.cluster;
         let status = cluster.status.clone().unwrap_or_default();
         let keys: i64 = status.shard_status.iter().map(|shard| shard.keys).sum();
         let used: i64 = status.shard_status.iter().map(|shard| shard.used_bytes).sum();
+        let primaries = || status.shard_status.iter().map(|shard| &shard.primary);
         let now = status.operation.as_ref().map(in_short).unwrap_or_default();
         let mut row = vec![
             plain(cluster.name_any()),
@@ -42,8 +55,8 @@ pub(super) fn overview(clusters: &[RedisCluster], with_namespace: bool, colours:
             plain(&status.shards_ready),
             plain(&status.nodes_ready),
             plain(status.slots.assigned),
-            plain(keys),
-            plain(bytes(used.unsigned_abs())),
+            figure(keys, primaries(), current),
+            figure(bytes(used.unsigned_abs()), primaries(), current),
             plain(now),
         ];
         if with_namespace {
@@ -82,7 +95,8 @@ pub(super) fn in_one_line(status: &RedisClusterStatus) -> String {
 }
 
 /// One cluster: what it is at, what somebody should look at, and its shards.
-pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> String {
+pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
+    let cluster = &current.cluster;
     let Some(status) = &cluster.status else {
         return format!(
             "{} has no status yet. Check that the operator is running and watches namespace {}.\n",
@@ -135,7 +149,7 @@ pub(super) fn whole(cluster: &RedisCluster, verbose: bool, colours: bool) -> Str
         );
     }
     text.push('\n');
-    text + &shards(&status.shard_status, verbose, colours)
+    text + &shards(&status.shard_status, current, verbose, colours)
 }
 
 /// Those that are not as they should be; all of them when asked for.
@@ -156,8 +170,9 @@ fn conditions(status: &RedisClusterStatus, verbose: bool, colours: bool) -> Stri
     text
 }
 
-fn shards(shards: &[ShardStatus], verbose: bool, colours: bool) -> String {
-    let mut header = vec!["SHARD", "HEALTH", "PRIMARY", "REPLICAS", "SLOTS", "KEYS", "MEMORY"];
+fn shards(shards: &[ShardStatus], current: &Current, verbose: bool, colours: bool) -> String {
+    let mut header =
+        vec!["SHARD", "HEALTH", "PRIMARY", "REPLICAS", "SLOTS", "KEYS", "MEMORY", "LAG"];
     if verbose {
         header.push("RANGES");
     }
@@ -172,14 +187,20 @@ fn shards(shards: &[ShardStatus], verbose: bool, colours: bool) -> String {
             if replica.synced { name.clone() } else { format!("{name} (syncing)") }
         };
         let replicas: Vec<String> = shard.replicas.iter().map(replica).collect();
+        let of_primary = |text: String| {
+            if has_figures(shard) { figure(text, [&shard.primary], current) } else { plain("-") }
+        };
+        let lag = shard.replicas.iter().map(|replica| replica.lag_bytes.unsigned_abs()).max();
+        let replica_pods = shard.replicas.iter().map(|replica| &replica.pod);
         let mut row = vec![
             plain(shard.id),
             cell(&shard.health, tone),
             plain(&shard.primary),
             plain(replicas.join(", ")),
             plain(shard.slot_count),
-            plain(shard.keys),
-            plain(bytes(shard.used_bytes.unsigned_abs())),
+            of_primary(shard.keys.to_string()),
+            of_primary(bytes(shard.used_bytes.unsigned_abs())),
+            lag.map_or(plain("-"), |lag| figure(bytes(lag), replica_pods, current)),
         ];
         if verbose {
             row.push(plain(&shard.slot_ranges));
@@ -195,14 +216,14 @@ mod tests {
 
     use super::*;
 
-    fn cluster() -> RedisCluster {
+    fn cluster() -> Current {
         let condition = |kind: &str, status: &str, reason: &str| {
             json!({
                 "type": kind, "status": status, "reason": reason, "message": "why",
                 "lastTransitionTime": "2026-12-18T00:00:00Z",
             })
         };
-        serde_json::from_value(json!({
+        let cluster = serde_json::from_value(json!({
             "apiVersion": "holdfast.dev/v1alpha1", "kind": "RedisCluster",
             "metadata": {"name": "cache", "namespace": "shop", "generation": 2},
             "spec": {"shards": 2},
@@ -221,8 +242,8 @@ mod tests {
                     "replicas": [{"pod": "cache-0-1", "synced": false}],
                 }],
             },
-        }))
-        .unwrap()
+        }));
+        Current { cluster: cluster.unwrap(), stale: [].into() }
     }
 
     #[test]
@@ -248,7 +269,7 @@ mod tests {
     #[test]
     fn without_an_operator_that_is_said() {
         let mut cluster = cluster();
-        cluster.status = None;
+        cluster.cluster.status = None;
         assert!(whole(&cluster, false, false).contains("Check that the operator is running"));
     }
 }

@@ -6,24 +6,18 @@
 //! Not known here: how a difference is mended.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
-use std::process::Stdio;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use redis::Value;
 use serde::Serialize;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
 use super::connection::{self, Connection, Connector};
 use super::table::{Tone, cell, plain, table};
-use super::{PluginError, Session};
-use crate::api::{RedisCluster, SecretPurpose};
-use crate::resources::CONTROL_PORT;
-use crate::runtime::link::CONTROL_USER;
+use super::{PluginError, Session, control_port};
+use crate::api::RedisCluster;
 
 /// Longest wait for a node, the way to it included.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -150,66 +144,20 @@ pub(super) async fn of_cluster(
     session: &Session,
     cluster: &RedisCluster,
 ) -> Result<Vec<View>, PluginError> {
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-    let secret = SecretPurpose::Internal;
-    let password = session.password(&secret.secret_name(&name), secret.key()).await?;
-    let connector = Connector::plain(CONTROL_USER, &password);
-
+    let name = cluster.name_any();
+    let connector = control_port::connector(session, &name).await?;
+    let view_of = async |pod: &Pod| {
+        let route = timeout(TIMEOUT, control_port::route_to(session, pod)).await;
+        let route = route.map_err(|_| "kubectl port-forward timed out")??;
+        query_view(&pod.name_any(), &route.address, &connector).await
+    };
     let mut views = Vec::new();
     for pod in session.pods(&name).await? {
-        let pod_name = pod.name_any();
-        let seen = match route_to(&pod, &namespace, session.context.as_deref()).await {
-            Ok((address, forward)) => {
-                let seen = query_view(&pod_name, &address, &connector).await;
-                drop(forward);
-                seen
-            }
-            Err(why) => Err(why),
-        };
-        views.push(seen.map_or_else(|why| View::missing(&pod_name, why), |(view, _)| view));
+        let view = view_of(&pod).await;
+        views.push(view.map_or_else(|why| View::missing(&pod.name_any(), why), |(view, _)| view));
     }
     views.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(views)
-}
-
-/// An address for a pod's control port, and what keeps the way open. A pod's own address is taken
-/// only on loopback: elsewhere somebody else may live at it, who must not hear the password.
-async fn route_to(
-    pod: &Pod,
-    namespace: &str,
-    context: Option<&str>,
-) -> Result<(String, Option<PortForward>), String> {
-    let ip = pod.status.as_ref().and_then(|status| status.pod_ip.clone()).unwrap_or_default();
-    if ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-        return Ok((format!("{ip}:{CONTROL_PORT}"), None));
-    }
-    let mut forward = Command::new("kubectl")
-        .args(["port-forward", "--namespace", namespace])
-        // Elsewhere a pod of the same name may live, which must not hear the password.
-        .args(context.map(|context| format!("--context={context}")))
-        .arg(format!("pod/{}", pod.name_any()))
-        .arg(format!(":{CONTROL_PORT}"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|e| format!("failed to start kubectl port-forward: {e}"))?;
-    let stdout = forward.stdout.take().ok_or("kubectl port-forward has no output")?;
-    let mut lines = BufReader::new(stdout).lines();
-    let first = timeout(TIMEOUT, lines.next_line()).await;
-    let said = first.ok().and_then(Result::ok).flatten().unwrap_or_default();
-    // `Forwarding from 127.0.0.1:40123 -> 16380`
-    let address = said.strip_prefix("Forwarding from ").and_then(|rest| rest.split(' ').next());
-    let address = address.ok_or("kubectl port-forward failed to open a tunnel")?.to_owned();
-    Ok((address, Some(PortForward { _kubectl: forward, _said: lines })))
-}
-
-/// A way through kubectl, open while this lives: it speaks of each connection, and would end if
-/// nobody listened.
-struct PortForward {
-    _kubectl: Child,
-    _said: Lines<BufReader<ChildStdout>>,
 }
 
 /// What most nodes say.

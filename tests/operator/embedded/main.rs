@@ -9,6 +9,7 @@ mod fake_nodes;
 mod foreign_objects;
 mod manual_reshard;
 mod operator;
+mod plugin_status;
 mod recreated;
 mod secrets;
 mod silent_api;
