@@ -1,15 +1,16 @@
-//! Act: carries out the steps of a plan, and decides nothing.
+//! The act stage: carries out the steps of a plan, and makes no decisions.
 //!
-//! A step is first put into words (`effect.rs`, pure), then each effect goes through
-//! [`perform`], the one narrow place between the operator and the world:
+//! Each step is translated into effects (`effect.rs`, pure). Every effect goes through [`perform`],
+//! the only place where a reconcile changes anything:
 //!
-//!   Step ──in_words──> Effect ──perform──> API server (`kube.rs`) or node (`nodes.rs`)
+//! ```text
+//!   Step ──effects_of──> Effect ──perform──> API server (kube.rs) or node (nodes.rs)
+//! ```
 //!
-//! Nothing passes once the right to lead has run out. The steps of a plan do not depend on each
-//! other, so a failed one does not stop the rest; with one exception, a record that must be
-//! durable before anything is built on it. A node that did not answer one order is not asked for
-//! more in the same pass.
-//! Not known here: why a step was planned, and what its failure means.
+//! No effect is performed after the leader's Lease has expired. The steps of a plan are
+//! independent, so a failed step does not stop the others. The exception is a status record that
+//! must be durable before anything depends on it. A node that does not answer one command gets no
+//! more in the same reconcile.
 
 pub mod effect;
 mod kube;

@@ -1,6 +1,5 @@
-//! What users write and read: the object `RedisCluster`, its schema, its rules, its status.
-//!
-//! Not known here: what the operator does with any of it.
+//! The `RedisCluster` object: its spec, status, schema and validation rules, and the names of
+//! labels and annotations.
 
 pub mod conditions;
 mod crd;

@@ -1,9 +1,7 @@
-//! The controller: who leads, what is watched, and when each cluster is looked at.
+//! The controller: leader election, watches, and one reconcile task per cluster (`clusters.rs`).
 //!
-//!   acquire the Lease -> watch -> a task for each cluster (`clusters.rs`) -> until the Lease is
-//!   lost (start again as a candidate) or somebody asks us to stop (give the Lease back)
-//!
-//! Not known here: what is done about a cluster.
+//! It acquires the Lease, starts the watches, and reconciles. If it loses the Lease, it becomes a
+//! candidate again. If it is asked to stop, it releases the Lease.
 
 mod allocator;
 mod check;

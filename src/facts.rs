@@ -1,11 +1,8 @@
-//! What was seen of the world: facts only, with their age.
+//! The observed state of a cluster: facts with their age, and no conclusions.
 //!
-//! An [`Observed`] is everything that a plan may know. It is made by the observe stage in one
-//! pass, and it is plain data: the moment it was taken is a field, not a clock. A node that did
-//! not answer is [`NodeView::Silent`]; nothing here says why, and nothing may conclude that it
-//! does not exist.
-//!
-//! Not known here: the wish, and what any fact means.
+//! An [`Observed`] holds everything that the planner may know. The observe stage builds it in one
+//! pass. It is plain data, including the time of the observation. A node that did not answer is
+//! [`NodeView::Silent`], which never implies that the node is gone.
 
 mod irregular;
 

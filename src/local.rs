@@ -1,14 +1,18 @@
-//! `holdfast local`: an embedded Kubernetes on loopback, the operator inside, nodes as children.
+//! `holdfast local`: an embedded Kubernetes on loopback, with the operator in the same process and
+//! the nodes as child processes.
 //!
 //! ```text
 //!   http.rs  <-- kubectl, the operator        stateful_set.rs: pods and claims
 //!      \            |                         kubelet.rs: pods as processes
 //!       '-------- api.rs (the store) --------'
 //! ```
-//! Everything lies below one folder: `kubeconfig`, `logs/`, `volumes/`, `pods/`, `operator.log`,
-//! and, where the folder is named by `--dir`, `api.json`, so that a later start goes on. It is
-//! for trying out and for tests; production is a real Kubernetes. Linux only; there is no DNS, so
-//! clients are led by address. Not known here: how clusters are kept.
+//!
+//! The store's rules are a crate of their own, `api_store`. All state is in one directory:
+//! `kubeconfig`, `logs/`, `volumes/`, `pods/` and `operator.log`. With `--dir` it also holds
+//! `api.json`, from which a later start resumes.
+//!
+//! It is for trials and tests, not for production. It runs only on Linux. There is no DNS, so nodes
+//! announce IP addresses.
 
 pub mod api;
 pub mod bootstrap;

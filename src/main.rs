@@ -1,6 +1,4 @@
-//! Arguments and wiring: `holdfast run | check | local | node | crd`.
-//!
-//! Not known here: what any of them does.
+//! The command line of `holdfast`: `run`, `check`, `local`, `node` and `crd`.
 
 use std::net::SocketAddr;
 use std::process::ExitCode;

@@ -1,12 +1,11 @@
-//! Observe: one pass over the world, facts only, with their age.
+//! The observe stage: collects the facts about one cluster in one pass.
 //!
-//! Objects come from the watches' copy (`watch.rs`), Secrets and Kubernetes nodes by name
-//! (`kube.rs`), the nodes' own views by asking all of them at once (`nodes.rs`). What must outlive
-//! a pass, such as since when a node is silent, is in [`ClusterHistory`] (`history.rs`);
-//! an operator that
-//! starts anew starts with an empty one, so it may only ever make the operator slower, not bolder.
+//! Most objects come from the watch caches. Secrets and Kubernetes nodes are read by name
+//! (`kube.rs`). All Holdfast nodes are queried concurrently (`nodes.rs`).
 //!
-//! Not known here: the wish, and what any fact means.
+//! [`ClusterHistory`] holds what must outlive a pass, such as how long a node has been silent. It
+//! is empty after a restart of the operator, so losing it may only delay an action, never allow
+//! one.
 
 mod add_ons;
 mod history;

@@ -1,9 +1,9 @@
-//! What to do next, as a pure function.
+//! The plan stage: a pure function from the spec and the observed state to the next steps.
 //!
-//! Same input, same plan, byte for byte: no clock, no client, no log, no randomness. The steps
-//! of one plan are independent: each is right whichever of the others failed or was never run,
-//! and whatever needs the effect of another step waits for the next observation to show it.
-//! That is what makes a crash between any two steps harmless.
+//! The same input gives the same plan: there is no clock, client, log or randomness. The steps of
+//! one plan are independent, so each is correct even if the others fail or never run. A step that
+//! needs the effect of another is planned only after an observation shows that effect. This makes a
+//! crash between any two steps harmless.
 
 mod adoption;
 mod bootstrap;

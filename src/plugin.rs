@@ -1,8 +1,7 @@
-//! `kubectl holdfast`: what people ask of their clusters, and order, without reading YAML.
+//! `kubectl holdfast`: inspects and operates clusters.
 //!
-//! It speaks with the API server as the user does, by the user's own rights. An order is an edit
-//! of the object: the operator carries it out, and this program shows how far it is.
-//! Not known here: how an order is carried out.
+//! It uses the API server with the user's own credentials. An operation is an edit of the
+//! `RedisCluster`: the operator carries it out, and the plugin shows the progress.
 
 mod cli;
 mod connection;

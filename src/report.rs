@@ -1,10 +1,9 @@
-//! What to tell the user: status, conditions and events, as a pure function.
+//! The report stage: a pure function that computes the status, the conditions and the events.
 //!
-//! The same world gives the same report, word for word, so that a world at rest is never written
-//! to. Four things come from the status that stands: when a condition last turned, how an
-//! operation began, past incidents, and figures that change with every command of a client, which
-//! are kept until something else changes.
-//! Not known here: how a status is written.
+//! The same input gives the same report, so the status of an idle cluster is never rewritten. Four
+//! things come from the previous status: the transition times of conditions, the start of an
+//! operation, past incidents, and figures that every client command changes. Small changes of those
+//! figures are written only together with another change.
 
 mod agreement;
 mod capacity;

@@ -1,9 +1,8 @@
-//! The Kubernetes objects that a cluster consists of, one kind a file; pure.
+//! Renders the Kubernetes objects of a cluster, one kind per file. Pure.
 //!
-//! Everything is rendered as the manifest of a server-side apply: only fields that the operator
-//! wants to own. Rendering the same wish twice gives the same bytes, and the hash of those bytes
-//! travels as an annotation, so that an object is applied only when its wish has changed.
-//! Not known here: what exists already, and when an object is applied (`plan`).
+//! Each object is a manifest for server-side apply, with only the fields that the operator owns.
+//! The same spec always gives the same bytes. Their hash is stored in an annotation, which tells
+//! the planner whether the desired object has changed.
 
 mod certificate;
 mod config_map;

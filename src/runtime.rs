@@ -1,6 +1,5 @@
-//! What the stages that touch the world share: the API server, the nodes, and in whose name.
-//!
-//! Not known here: what is looked at, and what is done.
+//! What the stages with I/O share: the API client, the watch caches, connections to nodes, the
+//! leader's Lease, events and metrics. Logging and terminal output are here too.
 
 pub mod cache;
 pub mod events;

@@ -1,8 +1,7 @@
-//! From an object that may be wrong to a [`ValidatedCluster`] that is not.
+//! The validate stage: checks a `RedisCluster` and turns it into a [`ValidatedCluster`].
 //!
-//! The API server has checked the schema and the rules, but an object may have got past it (an
-//! old definition, a rule that it does not know). Whatever the planner relies on is checked here
-//! and named by its field. Not known here: the state of the world.
+//! The API server checks the schema and the rules, but an invalid object can get past an older CRD.
+//! So everything that the planner relies on is checked here, and each error names its field.
 
 use std::collections::{BTreeMap, BTreeSet};
 

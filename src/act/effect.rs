@@ -1,7 +1,6 @@
-//! A step, put into the words that the API server and the nodes understand; pure.
+//! Translates a step into API requests and node commands. Pure.
 //!
-//! One effect is one request. A step that has to be told to several nodes becomes as many effects.
-//! Not known here: addresses, passwords, and how a request is sent.
+//! One effect is one request. A step that addresses several nodes becomes one effect per node.
 
 use std::sync::Arc;
 

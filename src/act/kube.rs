@@ -1,10 +1,9 @@
 //! Writes to the API server.
 //!
-//! Objects go by server-side apply with one field manager, at one call site, by force: what the
-//! operator renders is its own, and everything that it does not name belongs to others. Deletions
-//! carry the uid that was seen. What the API server answers is put on the shelf at once, so that
-//! the next pass does not see the world as it was before our own write.
-//! Not known here: whether a write is right.
+//! Objects are written by forced server-side apply, with one field manager and at one call site.
+//! The operator owns the fields that it renders, and leaves all others alone. A deletion has the
+//! observed uid as its precondition. Each response goes into the cache at once, so that the next
+//! reconcile sees the write.
 
 use std::time::Duration;
 

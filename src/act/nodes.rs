@@ -1,6 +1,4 @@
-//! Commands to nodes: under the fencing token, and only to the node that was meant.
-//!
-//! Not known here: what a command is good for.
+//! Sends a command to a node, with the fencing token and after checking the node's id.
 
 use super::effect::NodeCommand;
 use super::{ActError, Effect};

@@ -1,7 +1,7 @@
-//! The conditions' types and reasons: the words that people and scripts rely on.
+//! Condition types and reasons, which people and scripts match on.
 //!
-//! Kubernetes' polarity: `Ready` and the like are good when True, `Degraded` and the like when
-//! False. Not known here: when which of them holds (`report.rs`).
+//! Polarity follows Kubernetes: conditions such as `Ready` are healthy when True, and those such as
+//! `Degraded` when False. The `report` module decides their values.
 
 /// A condition's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,7 +1,5 @@
-//! The CustomResourceDefinition, made from the types and the rules.
-//!
-//! The types give the schema, the table of rules the CEL texts. Not known here: any single field
-//! or rule.
+//! Builds the CustomResourceDefinition: the schema from the types, and the CEL rules from
+//! `rules.rs`.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,

@@ -1,6 +1,7 @@
-//! Kubernetes quantities (`500m`, `1.5`, `4Gi`, `2e3`), and sizes in Holdfast's own byte fields.
+//! Parses Kubernetes quantities (`500m`, `1.5`, `4Gi`, `2e3`) and the sizes in Holdfast's byte
+//! fields.
 //!
-//! The two differ in one suffix: `512m` is 0.512 to Kubernetes and 512,000,000 in redis.conf.
+//! The two differ in one suffix: `512m` is 0.512 in Kubernetes and 512,000,000 in redis.conf.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,8 @@
-//! What one field's schema cannot say: rules over several fields, and over old and new.
+//! Validation rules that span several fields, or compare the old object with the new one.
 //!
-//! Each rule is one row: its CEL text for the API server, its message, and the same predicate in
-//! Rust for the embedded API and for the operator. CEL's way is kept: a rule that names `oldSelf`
-//! is a transition rule and is asked only on an update.
+//! Each rule is one row: the CEL expression for the API server, the message, and the same predicate
+//! in Rust for the embedded API and the operator. As in CEL, a rule that uses `oldSelf` is a
+//! transition rule and applies only to updates.
 
 use super::quantity::{self, text_of};
 use super::spec::{PersistenceMode, RedisCluster};

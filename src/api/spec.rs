@@ -1,8 +1,8 @@
-//! The wish: `spec` of a `RedisCluster`.
+//! The `spec` of a `RedisCluster`: the desired state.
 //!
-//! Every field is described with its unit and its default, since this is what `kubectl explain`
-//! prints. Defaults stand in the schema, so that what `kubectl get -o yaml` shows is complete.
-//! Not known here: whether a wish makes sense as a whole (`rules.rs`, `validate.rs`).
+//! The doc comments are what `kubectl explain` prints, so each gives the field's unit and default.
+//! Defaults are in the schema, so that `kubectl get -o yaml` shows them. Checks that span fields
+//! are in `rules.rs` and the `validate` module.
 
 #![expect(clippy::duplicated_attributes, reason = "each printer column has a name and a type")]
 

@@ -1,8 +1,7 @@
-//! The report: `status` of a `RedisCluster`.
+//! The `status` of a `RedisCluster`.
 //!
-//! A report, never an input to the plan, but for [`Carried`]: values that must outlive an
-//! observation.
-//! Not known here: how any of it is found out.
+//! The status is not an input to the planner, except for the values in [`Carried`], which must
+//! outlive an observation.
 
 use holdfast_wire::state::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

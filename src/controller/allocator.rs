@@ -1,8 +1,7 @@
-//! Free memory goes back to the kernel.
+//! Returns free memory to the kernel.
 //!
-//! Looks at many clusters at once take several times what the operator needs at rest, and the C
-//! library by itself gives back only what lies at the end of its heaps. Not known here: who took
-//! it.
+//! Reconciling many clusters at once takes several times the operator's idle memory. The C library
+//! by itself returns only what is at the end of its heaps.
 
 #![allow(unsafe_code, reason = "the standard library has no way to ask for this")]
 

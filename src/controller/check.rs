@@ -1,6 +1,5 @@
-//! Is an operator at work? Asked from outside, with its rights.
-//!
-//! Not known here: how any cluster is.
+//! `holdfast check`: verifies from outside, with the operator's permissions, that an operator is
+//! running.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::ListParams;

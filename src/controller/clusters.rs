@@ -1,19 +1,19 @@
-//! A task for each cluster, and when it looks at it.
+//! Runs one task per cluster, and decides when it reconciles.
 //!
-//! A change in Kubernetes wakes the task at once. Without one, it looks again soon while something
-//! is under way, ever more rarely while nothing changes, and at rest only to see whether the
-//! nodes still say the same:
+//! A change in Kubernetes wakes the task at once. Otherwise the interval is:
 //!
+//! ```text
 //!   just changed      200 ms
-//!   no change for t   t / 8, at most 5 s     steps that fail, things that are waited for
-//!   at rest           15 s                   one question to each node, none to the API server
+//!   no change for t   t / 8, at most 5 s     while steps fail or the plan is waiting
+//!   converged         15 s                   one request per node, none to the API server
+//! ```
 //!
-//! A plan that comes back is no change: orders that are given again and again in vain, even in
-//! turns, grow rarer, and then not even an event hurries them by more than a second.
+//! A plan that recurs is not a change. Steps that are repeated without effect back off, even if two
+//! plans alternate, and events then trigger at most one reconcile per second.
 //!
-//! Looks that nothing has asked for, and those at clusters that are being made, take turns: a
-//! hundred at once would take many times the memory, and the allocator keeps it. For all others
-//! clusters do not wait for each other. Not known here: what a look does.
+//! Periodic reconciles, and those of clusters that are being created, have limited concurrency. A
+//! hundred at once would multiply the memory use, and the allocator would keep that memory. All
+//! other reconciles run without waiting for each other.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

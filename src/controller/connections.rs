@@ -1,12 +1,12 @@
-//! The operator's client of the API server, which gives up on connections that have gone silent.
+//! The operator's API client, which abandons connections that have gone silent.
 //!
 //! A connection can die without a FIN or RST: a NAT entry expires, or a load balancer loses its
 //! backend and still answers TCP keepalives. Only missing HTTP data reveals that. The API server
 //! ends each watch after [`WATCH_SECONDS`], so no healthy response is silent for much longer.
 //!
 //! Whatever killed one connection has usually killed the idle ones too. Trying them one by one
-//! would cost a timeout each, and the Lease with it, so the whole pool is replaced at the first.
-//! Nothing is resent here. Not known here: what is requested.
+//! would cost a timeout each and lose the Lease, so the first failure replaces the whole pool.
+//! Requests are not retried here.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

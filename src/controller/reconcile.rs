@@ -1,7 +1,4 @@
-//! Reconcile: the five calls.
-//!
-//! observe -> validate -> plan -> act -> report. Not known here: what any of them does, and when
-//! the next pass comes (`controller/clusters.rs`).
+//! One reconcile of one cluster: observe, validate, plan, act, report.
 
 use crate::act::{self, ActError, PublishState};
 use crate::observe::{self, ClusterHistory, ObserveError};

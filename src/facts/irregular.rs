@@ -1,9 +1,9 @@
-//! Slots that are not at rest, and for how long.
+//! Tracks irregular slots, and how long each has been irregular.
 //!
 //! A slot is irregular when it is marked MIGRATING or IMPORTING, has keys outside its owner, has
-//! two claimants, or is attributed to a node that does not claim it. The nodes are not asked at the
-//! same instant, so every failover and migration can show such slots once. The age tells those
-//! apart from slots that stay irregular. Not known here: what is done about them.
+//! two claimants, or is attributed to a node that does not claim it. The nodes are not queried at
+//! the same instant, so every failover and migration can show such slots once. The age separates
+//! those from slots that stay irregular, which `plan/open_slots.rs` repairs.
 
 use std::collections::BTreeMap;
 

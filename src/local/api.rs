@@ -1,8 +1,7 @@
-//! The store, shared: one lock, one signal that something changed.
+//! Shares the store between the HTTP server, the StatefulSet controller and the kubelet.
 //!
-//! Every part of the embedded Kubernetes reads and writes through here: the HTTP skin, the
-//! StatefulSet controller, the kubelet. A write also collects garbage, so that nobody sees an
-//! orphan for long. Not known here: who asks, and what for.
+//! There is one lock and one change notification. Each write also runs the garbage collector, so
+//! that orphans are short-lived.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};

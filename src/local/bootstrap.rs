@@ -1,7 +1,5 @@
-//! What the embedded Kubernetes consists of before anybody uses it.
-//!
-//! The built-in types' schemas, the CRD with its rules, and the namespaces. Not known here:
-//! processes and sockets.
+//! The initial contents of the embedded Kubernetes: the schemas of built-in types, the CRD with its
+//! rules, and the namespaces.
 
 use std::sync::Arc;
 

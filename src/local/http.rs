@@ -1,7 +1,7 @@
-//! The HTTP skin of the embedded API: TLS on loopback, a bearer token, one task a connection.
+//! The HTTP server of the embedded API: TLS on loopback, a bearer token, and one task per
+//! connection.
 //!
-//! Requests are read by `route.rs`, answered by `respond.rs`, and watches are streamed by
-//! `stream.rs`. Not known here: what objects mean.
+//! `route.rs` parses requests, `respond.rs` answers them, and `stream.rs` streams watches.
 
 mod media;
 mod respond;

@@ -1,8 +1,7 @@
-//! Certificate, token and kubeconfig: how clients on this machine get in, and others do not.
+//! Generates the certificate, the token and the kubeconfig of the embedded API.
 //!
-//! The API listens on loopback, but so do other users of the machine; and kubectl sends a token
-//! only over TLS. So each start makes a certificate and a token of its own. Not known here: what
-//! they open.
+//! Other users of the host can reach loopback too, so the API needs a token, and kubectl sends a
+//! token only over TLS. Each start generates new credentials.
 
 use std::fmt::Write as _;
 use std::fs;

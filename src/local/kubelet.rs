@@ -1,16 +1,10 @@
-//! The kubelet: pods as child processes of this one.
+//! The embedded kubelet, which runs pods as child processes.
 //!
-//! There is one machine, the Node `local`. A pod gets an address of its own from 127.10.0.0/16,
-//! so that every node listens on the same ports as on a real Kubernetes. There are no namespaces
-//! and no images: a container whose image is the node's runs this program with `node`, mounts
-//! are folders, and mount paths in arguments and mounted text are rewritten to them. Security
-//! contexts and resource limits are not enforced.
-//!
-//! ```text
-//!   pods.rs: which pods run here     pod.rs: one pod's life, a task each
-//!   render.rs: from spec to command, environment and files      probe.rs: HTTP probes
-//! ```
-//! Not known here: what the processes do.
+//! There is one Node, `local`. Each pod gets its own address from 127.10.0.0/16, so that every node
+//! listens on the same ports as on a real Kubernetes. There are no Linux namespaces and no images.
+//! A container with the node's image runs this program as `holdfast node`. Mounts are directories,
+//! and mount paths in arguments and mounted text are rewritten to them. Security contexts and
+//! resource limits are not enforced.
 
 mod node;
 mod pod;

@@ -1,6 +1,4 @@
-//! Logs of containers: one file a container and life, read by `kubectl logs`.
-//!
-//! Not known here: who writes into them.
+//! Container logs for `kubectl logs`: one file for each run of a container.
 
 use std::convert::Infallible;
 use std::fs;

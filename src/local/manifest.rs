@@ -1,7 +1,7 @@
-//! Manifests given on the command line: YAML with any number of documents.
+//! Applies the multi-document YAML manifests that are named on the command line.
 //!
-//! They are applied as `kubectl apply --server-side` would, under kubectl's name, so that a later
-//! apply by hand finds its own fields. Not known here: progress.
+//! They are applied like `kubectl apply --server-side`, with kubectl's field manager, so that a
+//! later apply by the user has no conflicts.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,4 @@
-//! What the terminal shows until the clusters are Ready, and how to use them then.
-//!
-//! Not known here: how they become ready.
+//! Terminal output: progress until the clusters are Ready, and then how to connect.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
-//! The StatefulSet controller: pods and claims with stable names.
+//! The embedded StatefulSet controller, which creates pods and claims with stable names.
 //!
-//! Covered: `Parallel` and `OrderedReady`, `OnDelete`, volume claim templates, scaling both ways,
-//! adoption of orphans, replacement of pods that have ended, the revision label. Not covered:
-//! `RollingUpdate` (the operator never asks for it), retention policies other than Retain.
-//! Also here, since nobody else is: binding of claims and the counts of disruption budgets.
-//! Not known here: processes.
+//! It supports `Parallel` and `OrderedReady`, `OnDelete`, volume claim templates, scaling in both
+//! directions, adoption of orphans, replacement of terminated pods, and the revision label. It does
+//! not support `RollingUpdate`, which the operator never uses, or retention policies other than
+//! Retain. It also binds claims and updates the status of PodDisruptionBudgets.
 
 use std::sync::Arc;
 

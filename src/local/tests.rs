@@ -1,5 +1,4 @@
-//! Promises of the embedded Kubernetes, asked through TLS and HTTP by the kube client; nodes are
-//! played by a shell script.
+//! Tests of the embedded Kubernetes through TLS and HTTP, with a shell script in place of the node.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;

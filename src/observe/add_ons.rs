@@ -1,8 +1,7 @@
-//! Objects whose kinds come with an add-on: a Certificate, a PodMonitor.
+//! Observes objects whose kinds come from an add-on: Certificate and PodMonitor.
 //!
-//! They are not watched, since most Kubernetes do not know the kinds. They are read by name: at the
-//! first look, after a write, and once a minute as long as there is one.
-//! Not known here: whether one is wished for.
+//! They are not watched, because most Kubernetes clusters lack these kinds. They are read by name:
+//! in the first reconcile, after a write, and once a minute while one exists.
 
 use std::time::{Duration, Instant};
 

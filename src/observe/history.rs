@@ -1,16 +1,14 @@
-//! What outlives a pass: since when a node is silent, which life of it was spoken with, and pods
-//! that are gone.
+//! State that outlives a reconcile: how long a node has been silent, which incarnation of it last
+//! answered, and pods that are gone.
 //!
-//! It belongs to one object and one process. A new operator has an empty memory and is therefore
-//! more careful: it knows no departed pods and no incarnations, so it proves fewer deaths.
+//! It belongs to one object and one operator process. A new operator knows no departed pods and no
+//! incarnations, so it can prove fewer deaths and acts more cautiously.
 //!
-//! An incarnation binds a boot id to a container id, so that "this container has ended" can be
-//! read as "this life of the node has ended". The kubelet's word about containers comes late; a
-//! node may be in its next container while the pod still names the last one. So a binding needs:
-//! the container has never been bound to another boot id, is not known to have ended, and both
-//! have been seen together for [`SETTLE`]. One container has one boot id, as the node is its
-//! only process.
-//! Not known here: what is concluded from any of it.
+//! An incarnation binds a boot id to a container id, so that the container's exit proves the end of
+//! that process. The kubelet reports late: a node may already run in its next container while the
+//! pod still names the previous one. So a binding has three conditions. The container was never
+//! bound to another boot id, it is not known to have exited, and both were seen together for
+//! [`SETTLE`]. A container has only one boot id, because the node is its only process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,7 +1,4 @@
-//! Kubernetes' side of the facts: objects as the API server tells them, reduced to what a plan
-//! may know.
-//!
-//! Not known here: nodes' own views, and what any fact means.
+//! Reduces Kubernetes objects to the facts that the planner needs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

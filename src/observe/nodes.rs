@@ -1,10 +1,9 @@
-//! The nodes' side of the facts: `HOLDFAST STATE` of every pod with an address, all at once.
+//! Sends `HOLDFAST STATE` to every pod that has an address, concurrently.
 //!
-//! A node that does not answer within its second is silent, and that is all that is concluded. A
-//! node that was silent in the last pass is waited for only briefly, so that an address where
-//! nobody answers does not slow down the repair of others; a second look goes on behind, and if
-//! it brings an answer, the next pass waits in full again.
-//! Not known here: what an answer means.
+//! A node that does not answer within one second is silent, and nothing more is concluded. A node
+//! that was silent in the last reconcile gets a shorter wait, so that it does not delay the repair
+//! of others. Its request continues in the background. If that is answered, the next reconcile
+//! waits the full second again.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-//! Kubernetes' own reason why a pod is not created, not scheduled or not started.
+//! Finds Kubernetes' reason why a pod is not created, scheduled or started.
 //!
 //! Some reasons are in the pod's status. A refusal by a quota, a LimitRange or admission, and a
-//! failure to provision or mount a volume, are only in events. Those are read for objects that
+//! failure to provision or mount a volume, appear only in events. Events are read for objects that
 //! have been stuck for a while, a few at a time, and never for a healthy cluster.
-//! Not known here: how a reason is reported.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,8 +1,8 @@
-//! Which Kubernetes objects are this cluster's own, and who holds a name that it needs.
+//! Decides which Kubernetes objects belong to a cluster, and finds names that are already taken.
 //!
-//! The watches see only objects with the cluster's label, and server-side apply takes over whatever
-//! has the name. So before an object is applied for the first time, its name is looked up.
-//! Not known here: what is done about a conflict (`plan/objects.rs`).
+//! The watches see only objects with the cluster's label, and server-side apply takes over any
+//! object with the same name. So a name is looked up before its object is first applied.
+//! `plan/objects.rs` handles conflicts.
 
 use ::kube::api::{DynamicObject, ListParams};
 use ::kube::{Api, ResourceExt};

@@ -1,8 +1,8 @@
-//! Secrets that the object refers to, and the one with its users.
+//! Observes the Secrets that the spec refers to, and the generated users Secret.
 //!
-//! Only digests of passwords and facts about a certificate leave this file. Everything is read by
-//! name: at once while something is missing, otherwise once a minute.
-//! Not known here: who uses a password.
+//! The planner gets only password digests and facts about a certificate. Secrets are read by name:
+//! in every reconcile while one is missing, and otherwise once a minute. The TLS Secret is read
+//! every second while pods may be added or replaced.
 
 mod certificate;
 

@@ -1,16 +1,16 @@
-//! Volumes that a former cluster of this name has left.
+//! Adopts volumes that an earlier cluster of the same name left behind.
 //!
-//! A node whose volume belongs to another cluster stays out until it is told to come in (ADR 17).
-//! What is on the volume may be all the data that there is, or long outdated by what came after it.
+//! A node whose volume has another cluster id stays out until the operator adopts it (ADR 17). Its
+//! data may be the only copy, or long outdated.
 //!
-//!  1. While no node of this cluster holds anything, the volumes of one former cluster are taken
-//!     over, once every pod has answered: until then there may be those of a second one.
-//!  2. Later only those that members know, or that know a member: they come back as any node does
-//!     that was away. Nobody ever learns the id of another cluster's node.
-//!  3. But none that would win slots from their owner, who may have newer data.
+//! 1. While no node of this cluster holds anything, the volumes of one earlier cluster are adopted.
+//!    Every pod must have answered first, because there may be volumes of a second one.
+//! 2. After that, a node is adopted only if it knows a member or a member knows it. It then rejoins
+//!    like any node that was away. Nodes never learn the ids of another cluster's nodes.
+//! 3. A node that would win slots from their owner is never adopted, because the owner may have
+//!    newer data.
 //!
-//! Everything else stays as it is until a person decides.
-//! Not known here: what becomes of an adopted node; it is a member like any other.
+//! Every other volume is left untouched until a user decides.
 
 use super::step::Step;
 use super::topology::Member;

@@ -1,11 +1,9 @@
-//! A cluster is born: identity, first slots.
+//! Creates a cluster: assigns its identity and its initial slots.
 //!
-//! It happens once. As long as the status does not say that the cluster was formed, slots
-//! without an owner are handed out, but only when every pod answers and none of them holds a
-//! key, and an owner that is found keeps what it has (S4). Afterwards a slot without an owner is
-//! a loss, and `spec.dataLossPolicy` decides. Every step may be repeated: a node that has its
-//! slots already gets none, and a half-done birth goes on where it stopped.
-//! Not known here: joins and replicas, which are the same at birth and later.
+//! This happens once. Until the status says that the cluster is formed, unowned slots are assigned,
+//! but only when every pod answers and none holds a key. An existing owner keeps its slots
+//! (invariant S4). After that, an unowned slot is a loss, and `spec.dataLossPolicy` applies. Every
+//! step is idempotent, so an interrupted bootstrap resumes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What all parts of the planner look at: the wish, the facts, and the picture made of them.
+//! The input that all parts of the planner share: the spec, the facts and the derived topology.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! The object is being deleted.
+//! Plans the deletion of a cluster.
 //!
-//! Owner references take everything along; the operator has work only where its finalizer holds
-//! the object back: volumes that shall go too, or a protected cluster, which stays as it is. What
-//! belongs to a protected cluster has no owner, and gets it back before the object goes (ADR 27).
+//! Owner references remove most objects. The operator acts only where its finalizer holds the
+//! deletion: to delete volumes, or to keep a protected cluster running. The objects of a protected
+//! cluster have no owner reference, and get it back before the cluster is deleted (ADR 27).
 
 use super::Plan;
 use super::objects::needs_finalizer;

@@ -1,9 +1,9 @@
-//! Where clients from outside reach each node: Kubernetes decides, and the node is told, since
-//! nodes tell it to all clients that came in from outside.
+//! Gives each node the external address that Kubernetes assigned to it. Nodes use these addresses
+//! in replies to external clients.
 //!
-//! A process forgets its address when it ends, and a pod may come back on another machine; so what
-//! the node says of itself is compared with what stands now. Not known here: the Services
-//! themselves (`resources/external.rs`).
+//! A process loses its address when it exits, and a pod may move to another Kubernetes node. So the
+//! address that a node reports is compared with the current one. The Services are in
+//! `resources/external.rs`.
 
 use serde_json::Value;
 

@@ -1,17 +1,16 @@
-//! A primary died: tell the nodes, and when they do not elect, order it.
+//! Fails over a primary that owns slots and does not serve them.
 //!
-//! Three stages for a primary that owns slots and does not serve:
+//! 1. Kubernetes has evidence that the primary is dead. All members are notified (`HOLDFAST DEAD`),
+//!    and they hold an election without waiting for the node timeout. Where no majority can decide,
+//!    this needs proof: a terminating primary may be in a switchover, and members ignore a node
+//!    that they consider dead.
+//! 2. No replica has won after one second. The best one is told to start an election
+//!    (`FAILOVER FORCE`).
+//! 3. No majority is left, or there are fewer than three shards. With proof of death, the best
+//!    replica takes over (`FAILOVER TAKEOVER`).
 //!
-//!  1. Kubernetes has evidence of its death: all members are told at once (`HOLDFAST DEAD`), and
-//!     they elect by majority and rank without waiting for a timeout. Where no majority can decide,
-//!     only a proof is told: a primary that is on its way out may just be handing over, and members
-//!     that hold it for dead do not listen to it.
-//!  2. Nobody has won after a second: the best replica is ordered to stand (`FAILOVER FORCE`).
-//!  3. No majority is left to elect, or there never is one, since there are fewer than three
-//!     shards: with a *proof* of death the best replica takes over (`FAILOVER TAKEOVER`).
-//!
-//! One order at a time: each changes epochs, and the next one is planned on what it made.
-//! Not known here: how sure a death is (`liveness.rs`).
+//! Only one failover command is planned at a time, because each changes the epochs that the next
+//! depends on. `liveness.rs` defines evidence and proof.
 
 use super::liveness::{Liveness, liveness_of, replaced};
 use super::step::{FailoverMode, Proof, Step};

@@ -1,11 +1,11 @@
-//! Nodes that a person wants left as they are, to look at them: the annotation
-//! `holdfast.dev/fenced-nodes`.
+//! Honours the annotation `holdfast.dev/fenced-nodes`, which keeps pods untouched for debugging.
 //!
-//! Their pods are neither replaced nor removed, and nothing is handed over to them; one that leads
-//! its shard hands over. The fence stands in the object and nowhere else, so that it is good
-//! whichever operator is there, and ends with the annotation.
-//! Not known here: a primary's death. Whoever has most of its data takes its place, fenced or not,
-//! and hands over as soon as another can.
+//! A fenced pod is not replaced or removed, and is not the target of a switchover. A fenced primary
+//! switches over to a replica. The fence is stored only in the annotation, so it survives a change
+//! of operator.
+//!
+//! Failover ignores the fence. The replica with the most data is promoted, and switches over again
+//! as soon as another can take its place.
 
 use super::rollout::successor;
 use super::step::{FailoverMode, Step};

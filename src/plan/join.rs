@@ -1,11 +1,11 @@
-//! All nodes of a cluster know each other, and nobody else.
+//! Makes all nodes of a cluster know each other, and forget nodes that are gone.
 //!
-//! Who is who is decided by node id and cluster id, never by an address: a pod that came back
-//! with another address, two islands after a network fault, and a new pod are one case. A ghost
-//! is an id that nodes still speak of although its node cannot come back; it is forgotten on all
-//! nodes at once, and only while nobody is silent, since a silent node may be the ghost or would
-//! bring it back.
-//! Not known here: roles and slots, but for the rule that owners of slots are never forgotten.
+//! Nodes are identified by node id and cluster id, never by address. So a changed address, two
+//! partitions after a network fault, and a new pod are the same case.
+//!
+//! A ghost is a node id that members still list although the node cannot return. All nodes forget
+//! it at once, and only while none is silent: a silent node may be the ghost, or may gossip it
+//! back. An owner of slots is never forgotten.
 
 use super::step::Step;
 use super::topology::{Member, ReportedNode, Topology};

@@ -1,21 +1,23 @@
-//! Is a node that does not serve dead, and how sure is that?
+//! Decides whether a node that does not serve is dead, and with what certainty.
 //!
-//! Three degrees. *Unknown*: it is silent, nothing more. *Evidence*: Kubernetes says that the
-//! container has ended or the pod is gone; enough to tell the nodes, who decide by majority.
-//! *Proof*: this very process cannot run any more; enough to act where no majority can decide.
+//! - Unknown: the node is only silent.
+//! - Evidence: Kubernetes reports that the container has exited or the pod is gone. This is enough
+//!   to notify the nodes, which decide by majority.
+//! - Proof: this process can no longer run. This is enough to act where no majority can decide.
 //!
-//!   container ended, as the kubelet says                        proof
-//!   pod object gone, without a word of its container            evidence (force deletion)
-//!     and its successor has long been answering, same machine   proof
-//!   Node object gone, or tainted out-of-service                 proof
-//!   the node id answers with a newer boot id                    proof, of the older life
-//!   the node says that it is lame                               proof, of its data
+//! ```text
+//!   the kubelet reports that the container exited      proof
+//!   the pod is gone without a container status         evidence (force deletion)
+//!     and its successor on the same Kubernetes node
+//!     has answered for longer than the grace period    proof
+//!   the Node is gone, or tainted out-of-service        proof
+//!   the node id answers with a newer boot id           proof, for the older incarnation
+//!   the node reports a restart without its data        proof, for its data
+//! ```
 //!
-//! A container that has ended never runs again, so the kubelet's word about it does not grow old
-//! (`docs/adr/0005`). But a proof is of one life: where a next container of the same pod name runs
-//! and does not answer, or members are connected to a later process, the node may serve again, and
-//! nothing is proven of it.
-//! Not known here: what is done about it.
+//! An exited container never runs again, so the kubelet's report does not expire (ADR 5). But a
+//! proof covers one incarnation. The node may serve again if a later container of the same pod name
+//! runs without answering, or if members are connected to a later process. Then nothing is proven.
 
 use holdfast_wire::id::NodeId;
 

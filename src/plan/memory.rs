@@ -1,18 +1,18 @@
-//! Which `maxmemory` and memory limit the nodes get, given the spec and the data that they hold.
+//! Chooses the nodes' `maxmemory` and memory limit, from the spec and the data that they hold.
 //!
-//! A node that reaches its container's limit is OOM-killed, and its replica, which holds the same
-//! data, with it. So a limit always implies a `maxmemory`, and a change is applied only when it is
+//! A node that reaches its container's limit is OOM-killed, and so is its replica, which holds the
+//! same data. So a limit always implies a `maxmemory`, and a change is applied only when it is
 //! safe:
 //!
 //! ```text
 //!   higher maxmemory     after the pods with a lower limit are replaced
 //!   lower maxmemory      when every shard has answered, and its data fits
-//!   larger backlog       likewise, beside the backlog
-//!   lower memory limit   likewise, and the maxmemory in force fits too
+//!   larger backlog       likewise, with room for the backlog
+//!   lower memory limit   likewise, and the current maxmemory fits too
 //! ```
-//! Until then the value in force stays and the rest of the spec proceeds, so one edit can add
-//! shards and shrink the pods. The annotation `holdfast.dev/evict-down-to` accepts the eviction.
-//! Not known here: when pods are replaced (`rollout.rs`).
+//!
+//! Until then the current value stays and the rest of the spec proceeds, so one edit can add shards
+//! and shrink the pods. The annotation `holdfast.dev/evict-down-to` accepts the eviction.
 
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use holdfast_wire::state::{BootState, NodeState};

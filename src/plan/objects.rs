@@ -1,11 +1,12 @@
-//! The Kubernetes objects: what is missing or differs from the wish is applied.
+//! Applies the Kubernetes objects that are missing or differ from the desired state.
 //!
-//! Identity, network, configuration and budgets come before StatefulSets. An object is applied
-//! when its wish has changed, or when somebody else has changed what the operator wants.
-//! The observation holds only the cluster's own objects; a name that another object has is left to
-//! it. Nothing is applied while a Secret of a former object of this name is still there.
-//! Not known here: the number of pods that a shard may shrink to (`replicas.rs`), and when a
-//! StatefulSet may go (`scale.rs`).
+//! Identity, network, configuration and disruption budgets come before StatefulSets. An object is
+//! applied when its rendered form has changed, or when another client has changed a field that the
+//! operator owns. A name that a foreign object has is left alone. Nothing is applied while a Secret
+//! of an earlier cluster of the same name still exists.
+//!
+//! `replicas.rs` decides how far a shard may shrink, and `scale.rs` when a StatefulSet may be
+//! deleted.
 
 use std::collections::BTreeMap;
 

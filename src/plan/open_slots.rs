@@ -1,8 +1,8 @@
-//! Repairs what a reshard by hand has left: open, unclaimed and disputed slots, misplaced keys.
+//! Repairs what a manual reshard has left: open, unclaimed and disputed slots, and misplaced keys.
 //!
 //! `diagnosis.rs` finds the state of each irregular slot and the next step of its repair. This file
-//! decides whether that step is safe now, groups the slots, and names them in the status.
-//! `docs/adr/0032` lists the states.
+//! decides whether that step is safe now, groups the slots, and names them in the status. ADR 32
+//! lists the states.
 
 mod diagnosis;
 

@@ -1,7 +1,7 @@
-//! Which pods are not there yet, and which nodes do not answer.
+//! Reports missing pods and silent nodes, and keeps the pods' role labels current.
 //!
-//! Little is done about it here: StatefulSets make pods, the kubelet starts them. What silence
-//! may mean for slots is decided elsewhere.
+//! StatefulSets create the pods and the kubelet starts them, so the operator mostly waits.
+//! `failover.rs` handles the slots of a silent node.
 
 use holdfast_wire::state::{BootState, NodeState};
 

@@ -1,9 +1,8 @@
-//! Each shard has one primary, and everybody else in it follows that one.
+//! Makes every other node of a shard replicate its primary, and changes the number of replicas.
 //!
-//! More replicas come by more pods. Fewer: never the primary, never the last copy in sync; a
-//! primary in a pod that shall go hands over first. A node that came back empty follows like a
-//! new one; a node that holds keys or slots of its own is never made to follow.
-//! Not known here: who leads a shard whose primary is gone (`failover.rs`).
+//! Scaling down never removes the primary or the last synced copy. A primary in a pod that is to be
+//! removed switches over first. A node that restarted empty is treated as a new replica. A node
+//! that holds keys or slots of its own is never made a replica.
 
 use super::step::{FailoverMode, Step};
 use super::topology::{Leader, Member};

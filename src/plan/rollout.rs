@@ -1,13 +1,17 @@
-//! Pods of an outdated revision are replaced: replicas first, then hand-over, the old primary
-//! last; one pod of each of `maxParallelShards` shards at a time, and only while everything else is
-//! whole (S1, S2).
+//! Rolling updates: replaces the pods of an outdated revision.
 //!
-//! Three exceptions, since a reverted mistake must heal without a hand. A pod whose node cannot
-//! even start may always be replaced: there is nothing to lose. So may one that has never caught up
-//! with a primary that serves. One that is only held up by what runs beside its node does not count
-//! as a reason to wait, and comes first.
-//! A pod of the wished revision goes only where former rules of spread leave one without a machine.
-//! Not known here: what a revision is made of (`resources/pod.rs`).
+//! In each shard the replicas go first, then comes a switchover, then the old primary goes. Up to
+//! `maxParallelShards` shards replace one pod each, and only while the rest of the cluster is
+//! healthy (invariants S1 and S2).
+//!
+//! Three exceptions let a reverted mistake heal without manual steps:
+//!
+//! - A pod whose node cannot start may always be replaced, because it has nothing to lose.
+//! - So may a replica that has never caught up with a serving primary.
+//! - A pod that is unready only because of a sidecar does not block the update, and goes first.
+//!
+//! An up-to-date pod is replaced only when earlier spreading rules leave a pod unschedulable.
+//! `resources/pod.rs` defines the revision.
 
 use holdfast_wire::state::BootState;
 

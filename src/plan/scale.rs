@@ -1,12 +1,12 @@
-//! What is no longer wished for goes, after it was proven empty.
+//! Removes surplus shards and volumes, once they are proven empty.
 //!
-//! A shard goes when every one of its nodes has said in this same observation that it holds no
-//! slot, no key and no migration, nobody believes otherwise, and every slot is served by a shard
-//! that stays. A volume goes when its pod has gone, by name and uid, where the policy says so; but
-//! none that is older than the object: a former cluster has left it, and it may hold all its data.
-//! A pod that cannot speak need not, if it never ran, or is missing or does not start and nobody
-//! knows its node.
-//! Not known here: how slots leave a shard (`slots.rs`).
+//! A shard is removed when, in a single observation, each of its nodes reports no slots, keys or
+//! migrations, no other node disagrees, and the remaining shards serve every slot. A pod need not
+//! report if it never ran, or if it is missing or cannot start and no member knows its node.
+//!
+//! A volume is deleted by name and uid after its pod, if the retention policy says so. A volume
+//! older than the `RedisCluster` is never deleted, because it may hold the only data of an earlier
+//! cluster.
 
 use super::adoption::is_left_out;
 use super::step::Step;

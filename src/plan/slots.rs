@@ -1,11 +1,9 @@
-//! Slots move until every wished shard has an even share and nobody else has any.
+//! Moves slots until every desired shard has an even share and no other shard has any.
 //!
-//! Fewest moves: the shards with the most slots keep the larger shares, and only what is above a
-//! share moves. What is already on the move counts as arrived. Batches are small, so that an
-//! edit in the middle changes the direction soon; each batch names source, target and slots.
-//! One rule covers three cases: a new shard (nothing, share > 0), an uneven cluster, and a shard
-//! that goes (share 0).
-//! Not known here: how slots move.
+//! The number of moves is minimal: the shards with the most slots keep the larger shares, and only
+//! the excess moves. Slots in migration count as arrived. Batches are small, so that an edit of the
+//! spec takes effect soon. One rule covers a new shard (no slots yet), an uneven cluster, and a
+//! shard that is being removed (a share of 0).
 
 use std::collections::BTreeMap;
 

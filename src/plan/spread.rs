@@ -1,18 +1,17 @@
-//! Primaries are spread over Kubernetes nodes, so that the loss of one machine never takes the
-//! majority along: the others can still elect by themselves.
+//! Spreads primaries over Kubernetes nodes, so that losing one never loses the voting majority.
 //!
-//! Where a machine runs half of the primaries or more, one of them hands over to a replica on a
-//! machine that runs at least two fewer. Is there none, another primary makes room first:
+//! If a Kubernetes node runs half of the primaries or more, one of them switches over to a replica
+//! on a Kubernetes node that runs at least two fewer. If there is no such replica, another primary
+//! makes room first:
 //!
 //! ```text
-//!   A leads 1 2, replicas on B      C leads none
-//!   B leads 3, replica on C         3 goes to C, then 1 or 2 to B
+//!   A has primaries 1 and 2, replicas on B      C has no primary
+//!   B has primary 3, replica on C               3 moves to C, then 1 or 2 moves to B
 //! ```
 //!
-//! It happens only when nothing else is to be done, one at a time, and each hand-over brings the
-//! end nearer. Where a person chose the primary (`switchover.rs`), it stays.
-//! Where pods run in three zones or more, all this is said of zones.
-//! Not known here: why a pod runs where it does.
+//! Switchovers happen one at a time, only when there is no other work, and each gets closer to the
+//! goal. A primary that a user chose (`switchover.rs`) stays. When pods run in three zones or more,
+//! the same rules apply to zones instead.
 
 use std::collections::BTreeMap;
 

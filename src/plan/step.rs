@@ -1,7 +1,6 @@
-//! One effect on the world, complete: whoever carries it out decides nothing.
+//! The steps of a plan. Each is complete, so that the act stage decides nothing.
 //!
 //! A step names the node ids, slots, epochs and uids that it was planned for, and is idempotent.
-//! Not known here: how a step is carried out.
 
 use std::fmt;
 

@@ -1,9 +1,8 @@
-//! A person names the pod that shall lead its shard: the annotation `holdfast.dev/failover`.
+//! Carries out a switchover that a user requests with the annotation `holdfast.dev/failover`.
 //!
-//! The hand-over is agreed between living nodes, so that no write is lost. Once the pod leads, the
-//! annotation is taken off: it is an order and no preference, and would undo each later failover.
-//! Its name is kept in another one, so that `spread.rs` does not undo the order.
-//! Not known here: what a dead primary needs (`failover.rs`).
+//! Both nodes take part, so no write is lost. Once the pod is primary, the annotation is removed,
+//! because it would otherwise undo every later failover. Another annotation keeps the pod's name,
+//! so that `spread.rs` does not reverse the request.
 
 use super::step::{FailoverMode, Step};
 use super::waiting::WaitingFor;

@@ -1,16 +1,17 @@
-//! One picture of the cluster, put together from what each node says.
+//! Merges the nodes' views into one topology.
 //!
-//! Every node that answers is a *member*; every node that members only speak of is *heard of*.
+//! A node that answers is a member. A node that only other members list is a reported node.
 //!
+//! ```text
 //!   cache-0-0  answers  A: primary, slots 0-8191, epoch 1      member
 //!   cache-0-1  answers  B: replica of A                        member
-//!   cache-1-0  silent                                          (whoever it is)
-//!   A and B speak of    C: primary, slots 8192-16383, epoch 2  heard of, pod cache-1-0 by its name
+//!   cache-1-0  silent                                          (id unknown)
+//!   A and B list        C: primary, slots 8192-16383, epoch 2  reported, cache-1-0 by its name
+//! ```
 //!
-//! Who owns a slot: the claim with the highest config epoch wins, as on the bus. A member's claim
-//! is its own word; the claim of one that is heard of is all that any member believes of it, so
-//! that a silent node is never taken for one that owns nothing.
-//! Not known here: the wish, and what to do.
+//! As on the cluster bus, the claim with the highest config epoch owns a slot. A member's claim is
+//! what it reports itself. A reported node's claim is everything that any member attributes to it,
+//! so that a silent node is never assumed to own nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

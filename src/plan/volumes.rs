@@ -1,8 +1,8 @@
-//! Volumes grow in use, and nothing restarts.
+//! Expands volumes online, without restarts.
 //!
-//! Only claims are asked for more. A StatefulSet's own template of claims cannot be changed, so it
-//! keeps the size that it was made with; what it makes by that later is too small, and grows like
-//! the others (ADR 11). Not known here: what a volume is made of, and whether its class can grow.
+//! Only the claims are changed. A StatefulSet's claim template is immutable and keeps its original
+//! size. A claim that is created from it later starts too small, and is expanded like the others
+//! (ADR 11).
 
 use super::step::Step;
 use super::waiting::WaitingFor;

@@ -1,6 +1,5 @@
-//! What keeps the world from being as wished: data, not an error.
-//!
-//! Each becomes part of a condition; being blocked is a normal thing to say.
+//! What a plan is waiting for. Being blocked is not an error: each entry becomes part of a
+//! condition.
 
 use serde::Serialize;
 

@@ -1,9 +1,7 @@
-//! `cli`: a prompt at a node of the cluster.
+//! `kubectl holdfast cli`: an interactive client on a node of the cluster.
 //!
-//! The client runs in the node's own container, where all nodes can be reached, the password is
-//! known and certificates are at hand. Where the nodes live on this machine there is no container,
-//! and `redis-cli` does the same.
-//! Not known here: what is typed.
+//! The client runs in the node's container, which can reach all nodes and has the password and the
+//! certificates. With `holdfast local` there is no container, so `redis-cli` is run instead.
 
 use std::io::IsTerminal;
 use std::net::IpAddr;

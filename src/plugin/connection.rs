@@ -1,6 +1,5 @@
-//! How `verify` gets into a node that may be anybody's: user, password, TLS.
-//!
-//! The options are those of `redis-cli`. Not known here: what is asked.
+//! Connects to a node of any Redis Cluster, with user, password and TLS. The options match those of
+//! `redis-cli`.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

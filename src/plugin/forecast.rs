@@ -1,7 +1,7 @@
-//! What the next spec would do, worked out from the status; pure.
+//! `kubectl holdfast plan`: predicts the effect of a new spec from the status. Pure.
 //!
-//! Shares of slots are the planner's own. The time is a guess: it depends on what clients do
-//! meanwhile. Not known here: how slots move.
+//! Slot shares come from the planner's own code. The duration is an estimate, because it depends on
+//! client load.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,8 +1,7 @@
-//! `logs`: what all nodes of a cluster say, in one stream, for people.
+//! `kubectl holdfast logs`: merges the logs of all nodes into one readable stream.
 //!
-//! Nodes write a line of JSON for each event. Without `--follow` the lines of all nodes are put in
-//! the order of their times; with it they come as they are written.
-//! Not known here: what a line means.
+//! Nodes log one JSON line per event. Without `--follow`, the lines are sorted by time. With it,
+//! they are printed as they arrive.
 
 use std::io::{self, Write};
 

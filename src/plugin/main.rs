@@ -1,4 +1,4 @@
-//! `kubectl holdfast`: kubectl finds this program by its name.
+//! The `kubectl-holdfast` binary, which kubectl finds by its name.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,5 @@
-//! Orders: an edit of the object, and how far the operator is with it.
-//!
-//! Not known here: how it is carried out.
+//! The subcommands that change a cluster. Each edits the object and follows the operator's
+//! progress.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! How clusters are, as text; pure.
+//! Formats the output of `kubectl holdfast status`. Pure.
 //!
-//! Everything comes from the object's status. Not known here: how it got there.
+//! `figures.rs` supplies keys, memory and lag. Everything else comes from the object's status.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Columns of text, and colours where a terminal shows them.
+//! Formats text in columns, with colours on a terminal.
 
 /// How a cell is to be read at a glance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,9 +1,7 @@
-//! `verify`: every node is asked for its own view, and the views are compared.
+//! `kubectl holdfast verify`: compares every node's view of the cluster.
 //!
-//! Only CLUSTER NODES and CLUSTER INFO are asked for, so that any Redis Cluster can be looked at.
-//! The nodes of a RedisCluster are reached at their control ports, which answer also where clients
-//! need TLS: through `kubectl port-forward`, or at once where they live on this machine.
-//! Not known here: how a difference is mended.
+//! It uses only CLUSTER NODES and CLUSTER INFO, so it works with any Redis Cluster. The nodes of a
+//! `RedisCluster` are reached through their control ports (`control_port.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

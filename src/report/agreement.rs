@@ -1,7 +1,7 @@
-//! Do all nodes see the same cluster, and is it the wished one? (S7)
+//! Checks that all nodes agree on the desired topology (invariant S7).
 //!
-//! `Ready` rests on nothing else: not on what the operator has done, but on what every pod's own
-//! node says of itself and of all others in one observation.
+//! `Ready` depends on what every node reports about itself and all others in one observation, and
+//! not on what the operator has done.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,4 @@
-//! The conditions about what Kubernetes gives the nodes: memory, disk space, and running pods.
-//!
-//! Not known here: which memory settings are safe (`plan/memory.rs`).
+//! The conditions about memory, disk space and pods that Kubernetes cannot run.
 
 use holdfast_wire::state::VolumeState;
 

@@ -1,7 +1,7 @@
-//! Each condition: does it hold, why, and since when.
+//! Computes each condition's status, reason, message and transition time.
 //!
-//! Messages name pods and shards but no figures that change by themselves. The reasons are
-//! listed in docs/reference/conditions.md.
+//! Messages name pods and shards, but contain no figures that change on their own.
+//! `docs/reference/conditions.md` lists the reasons.
 
 use holdfast_wire::state::{NodeState, revision_of};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

@@ -1,6 +1,7 @@
-//! Events: one for each step that a person would ask about, and one for each turn of a condition
-//! that somebody should look at. Texts hold nothing that changes from one repetition to the next,
-//! so that Kubernetes can count them instead of listing them.
+//! Creates events for notable steps and for condition changes that need attention.
+//!
+//! A repeated event has exactly the same message, so that Kubernetes counts it instead of listing
+//! it again.
 
 use super::Outcome;
 use crate::api::RedisClusterStatus;

@@ -1,6 +1,4 @@
-//! Which users, engine options and certificate the nodes have, by their own word.
-//!
-//! Not known here: the conditions that sum it up (`conditions.rs`).
+//! The users, engine options and certificate that the nodes report as applied.
 
 use std::collections::BTreeSet;
 

@@ -1,13 +1,13 @@
-//! Data losses and OOM kills, which stay in the status after the cluster has recovered.
+//! Records data losses and OOM kills, which stay in the status after the cluster has recovered.
 //!
-//! Keys also go by deletion, expiry, eviction and migration, so fewer keys alone prove nothing. All
-//! of those advance the shard's replication offset, which continues across a failover and a restart
-//! from disk. A loss is a new primary process with fewer keys *and* a lower offset than the last
-//! one had, or slots that the operator reassigns empty.
+//! Keys are also removed by deletion, expiry, eviction and migration, so a lower count alone proves
+//! nothing. All of those advance the shard's replication offset, which continues across a failover
+//! and a restart from disk. A loss is a new primary process with fewer keys *and* a lower offset
+//! than the previous one, or slots that the operator reassigns empty.
 //!
-//! `status.lastServed` names the last process of each shard. It moves in the same write that
-//! records the loss, so each loss is recorded once, also across a restart of the operator.
-//! Not known here: how a cluster recovers.
+//! `status.lastServed` names the last primary process of each shard. It is updated in the same
+//! write that records the loss, so each loss is recorded once, even across a restart of the
+//! operator.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;

@@ -1,8 +1,8 @@
-//! How far the whole operation is, and when it will end.
+//! Computes the progress and the remaining time of the current operation.
 //!
-//! What is left is counted anew at each look. What there was to do, and since when, comes from the
-//! status that stands, so that a new operator goes on with the same figures; an edit begins anew.
-//! Not known here: which kind of operation it is (`phase.rs`).
+//! The remaining work is counted in each reconcile. The total and the start time come from the
+//! previous status, so that a new operator continues with the same figures. An edit of the spec
+//! resets them.
 
 use holdfast_wire::slot::{SLOTS, SlotSet};
 use k8s_openapi::jiff::Timestamp;

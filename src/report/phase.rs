@@ -1,6 +1,4 @@
-//! What the operator is at: `status.phase`, one word for people, and the kind of operation.
-//!
-//! Not known here: what each condition says (`conditions.rs`).
+//! Computes `status.phase` and the type of the current operation.
 
 use super::conditions::{Facts, NEEDS_A_PERSON};
 use crate::api::RedisClusterStatus;

@@ -1,4 +1,5 @@
-//! What a report promises: it is steady at rest, and `Ready` is every node's own word.
+//! Tests that a report is stable for an idle cluster, and that `Ready` needs every node's
+//! agreement.
 
 use holdfast_wire::state::{BootState, CertificateState, NodeRole, NodeState, PeerState};
 use serde_json::json;

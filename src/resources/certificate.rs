@@ -1,6 +1,4 @@
-//! What cert-manager is asked for: one certificate for every name of the nodes, and for both ends.
-//!
-//! Not known here: who signs it, and when it is renewed.
+//! The cert-manager Certificate: one for all names of the nodes, valid for servers and clients.
 
 use serde_json::json;
 

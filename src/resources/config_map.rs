@@ -1,7 +1,7 @@
-//! `holdfast.conf`: what all nodes of a cluster have in common.
+//! The ConfigMap with `holdfast.conf`, which all nodes of a cluster share.
 //!
-//! What differs from pod to pod (name, address, uid) comes as arguments of the container, and
-//! secrets come from files, so this text may be read by anybody.
+//! Per-pod values (name, address, uid) are container arguments, and secrets are read from files. So
+//! this file contains nothing confidential.
 
 use std::fmt::Write as _;
 

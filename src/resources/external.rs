@@ -1,11 +1,12 @@
-//! A Service for each pod, by which clients from outside of this Kubernetes reach its node.
+//! One Service per pod, for clients outside Kubernetes.
 //!
 //! ```text
-//!   client outside ──> machine:nodePort or load balancer ──> pod:6381 ──> MOVED to another's
+//!   external client ──> node port or load balancer ──> pod:6381 ──> MOVED to another Service
 //! ```
-//! A client that is sent on must reach the very node that it was sent to, so one Service for all of
-//! them would not do. Traffic stays on the pod's machine, so that the node sees the client's own
-//! address. Not known here: which addresses Kubernetes gives (`plan/external.rs`).
+//!
+//! A redirected client must reach one specific node, so a shared Service would not work. Traffic
+//! stays on the pod's Kubernetes node, which preserves the client's address. `plan/external.rs`
+//! announces the assigned addresses.
 
 use serde_json::json;
 

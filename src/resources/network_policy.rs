@@ -1,12 +1,13 @@
-//! Who may connect to the pods: clients as the object says, everybody else as little as possible.
+//! The NetworkPolicy, which limits ingress to the pods.
 //!
 //! ```text
-//!   client ports   whom spec.networking.networkPolicy.clients names, and the cluster's own nodes
+//!   client ports   spec.networking.networkPolicy.clients, and the cluster's own nodes
 //!   bus            the cluster's own nodes
-//!   control        the operator, by its label from the chart; the port asks for a password
-//!   metrics        everybody: Prometheus, and the kubelet's probes
+//!   control        the operator, by its label from the chart; the port also needs a password
+//!   metrics        any source, for Prometheus and the kubelet's probes
 //! ```
-//! What goes out is left alone: nodes look up names, and may follow a primary elsewhere.
+//!
+//! Egress is not restricted: nodes resolve names, and may replicate a primary elsewhere.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! One rendered object, ready to be applied.
+//! A rendered object that is ready to be applied, and the kinds that it can have.
 
 use std::collections::BTreeMap;
 

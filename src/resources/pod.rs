@@ -1,8 +1,8 @@
-//! The pod of a node, as its StatefulSet's template.
+//! The pod template of a node.
 //!
-//! It satisfies the `restricted` Pod Security Standard. Its revision is a hash over everything
-//! that only a new process picks up, the configuration's text included; pods of an older
-//! revision are replaced by the planner, one at a time.
+//! It satisfies the `restricted` Pod Security Standard. Its revision is a hash of everything that
+//! needs a restart to take effect, including such parts of the configuration. The planner replaces
+//! pods of an older revision.
 
 use std::collections::BTreeMap;
 

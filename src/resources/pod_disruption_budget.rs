@@ -1,4 +1,4 @@
-//! A budget for each shard: an eviction takes one of its pods at most.
+//! One PodDisruptionBudget per shard, which allows one eviction at a time.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! What tells the Prometheus operator of the nodes, with the labels that alerts and dashboard use.
+//! The PodMonitor for the Prometheus operator, with the labels that the alerts and the dashboard
+//! use.
 
 use serde_json::json;
 

@@ -1,6 +1,6 @@
-//! Passwords: one for clients, one for the operator.
+//! The Secrets with generated passwords: one for clients and one for the operator.
 //!
-//! Not known here: how a password is drawn; it is an argument, and it is never part of a hash.
+//! The password is an argument, and is never part of a hash.
 
 use serde_json::json;
 

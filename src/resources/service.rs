@@ -1,4 +1,4 @@
-//! Two Services: names for the nodes, and an address for clients.
+//! Two Services: a headless one for the nodes' DNS names, and one for clients.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The pods' ServiceAccount: an identity without rights and without a token.
+//! The pods' ServiceAccount, which has no permissions and no mounted token.
 
 use serde_json::json;
 

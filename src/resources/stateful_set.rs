@@ -1,8 +1,8 @@
-//! A StatefulSet for each shard: it keeps names and volumes, and decides nothing.
+//! One StatefulSet per shard, which provides stable names and volumes.
 //!
-//! `Parallel`, since nodes find each other whatever their order; `OnDelete`, since a StatefulSet
-//! rolls by ordinal and would take a primary before its replicas; volumes are retained in any
-//! case, since only the operator knows when a shard is drained.
+//! Pod management is `Parallel`, because nodes can start in any order. The update strategy is
+//! `OnDelete`, because a rolling update goes by ordinal and could restart a primary before its
+//! replicas. Volumes are always retained, because only the operator knows when a shard is drained.
 
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};

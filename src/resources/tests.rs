@@ -1,4 +1,4 @@
-//! What the rendered objects promise, beyond their exact text.
+//! Tests of the properties of rendered objects.
 
 use super::*;
 use crate::api::{RedisCluster, SecretKey};

@@ -1,7 +1,7 @@
-//! Users beside `default`: one Secret with what every node reads anew when it changes.
+//! The Secret with all users other than `default`. Nodes reload it when it changes.
 //!
-//! It holds digests, as the engine keeps passwords itself. The first line names the revision, which
-//! the nodes repeat once they have taken it over. Not known here: how a password becomes a digest.
+//! It holds password digests, the form in which the node stores passwords. Its first line is a
+//! revision, which each node reports after loading it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,14 +1,13 @@
-//! What the API server has told us about the objects of clusters, kept up to date by watches.
+//! Caches of the clusters' Kubernetes objects, kept current by watches.
 //!
-//! A look at a quiet cluster therefore costs the API server nothing, and a change wakes the
-//! cluster within the time that the event needs to get here. The copy may lag behind: whatever
-//! destroys something names a uid, and is refused when the object is no longer the one that was
-//! seen. Secrets are not among the kinds here; they are read by name (`kube.rs`).
+//! ```text
+//!   watch of a kind ──event──> cache (cluster -> name -> object) ──> wake the cluster's task
+//! ```
 //!
-//!   watch of a kind ──event──> shelf (cluster -> name -> object) ──> wake the cluster
-//!
-//! A list after a broken watch replaces a shelf in one go, so that nobody ever sees half of it.
-//! Not known here: what the objects mean.
+//! Reconciling an idle cluster therefore lists nothing, and a change triggers a reconcile as soon
+//! as its event arrives. A cache may lag, so every deletion names a uid and fails if the object has
+//! been replaced. After a broken watch, the new list replaces a cache atomically. Secrets are not
+//! watched: `observe/kube.rs` reads them by name.
 
 pub(crate) mod entry;
 mod parse;

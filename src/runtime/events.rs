@@ -1,9 +1,7 @@
-//! Events, aggregated: the same sentence about the same object is one event with a count.
+//! Publishes events, and aggregates repetitions of a message into one event with a count.
 //!
-//! The cluster of a flapping node must not fill the API server with events, so a repetition within
-//! [`QUIET`] is only counted, and told with the next one after it. A sentence that differs is
-//! another event, since its words are what people read.
-//! Not known here: what is worth an event.
+//! A flapping node must not flood the API server. So a repetition within [`QUIET`] is only counted,
+//! and published with the first one after that interval. A different message is a different event.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

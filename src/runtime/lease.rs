@@ -1,16 +1,17 @@
-//! Who leads: a Lease, and the fencing token that goes with it.
+//! Leader election with a Lease, and the fencing token that goes with it.
 //!
-//! A candidate never compares its clock with a time that somebody else wrote. It counts, on its
-//! own monotonic clock, for how long the Lease has not changed; after the Lease's duration without
-//! a change the holder is taken for dead. A holder stops by itself when it has not been able to
-//! renew for `renew_deadline`, which is shorter. Both together bound the overlap of two leaders,
-//! and the token takes away what remains: a node refuses the commands of the older one.
+//! A candidate never compares its clock with a time that another process wrote. It measures on its
+//! own monotonic clock how long the Lease has not changed, and takes over after the Lease's
+//! duration. A holder stops after `renew_deadline` without a renewal, which is shorter. Together
+//! these bound the overlap of two leaders. The token covers the rest: a node refuses commands from
+//! the older leader.
 //!
+//! ```text
 //!   token = max(transitions of the Lease, token of the last holder, highest seen on a node) + 1
+//! ```
 //!
-//! It is written into the Lease, with the Lease's resourceVersion as the precondition, before it
-//! is used for the first time. Somebody who lost the Lease can therefore not raise his token.
-//! Not known here: what a leader does.
+//! The token is written to the Lease before its first use, with the resourceVersion as a
+//! precondition. So an operator that has lost the Lease cannot raise its token.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,12 +1,11 @@
-//! Connections to the control ports of nodes.
+//! Connections to the nodes' control ports.
 //!
-//! One connection for each incarnation of a pod, kept between looks, so that a look at a quiet
-//! cluster costs one request and one reply a node. Every exchange has a hard deadline: an address
-//! where nobody answers costs one second and never more. Before a command that changes
-//! something goes the operator's fencing token; a node refuses the commands of
-//! an operator whose token is lower than one it has seen. A connection that breaks wakes its
-//! cluster: a process that dies is noticed when its sockets close, long before the kubelet tells.
-//! Not known here: what the commands mean, and whether they should be sent.
+//! There is one connection per pod incarnation. It is kept between reconciles, so that observing an
+//! idle cluster costs one round trip per node. Every exchange has a deadline of one second.
+//!
+//! The fencing token is sent before each command that changes something. A node refuses an operator
+//! whose token is lower than one that it has seen. A broken connection wakes its cluster's task, so
+//! that a dead process is noticed when its sockets close, long before the kubelet reports it.
 
 mod connection;
 

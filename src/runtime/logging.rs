@@ -1,6 +1,4 @@
-//! How the operator's log looks: one line an event, JSON or text, whole sentences.
-//!
-//! Not known here: what is worth a line.
+//! Sets up the operator's log: one line per event, as JSON or text.
 
 use tracing_subscriber::EnvFilter;
 

@@ -1,7 +1,7 @@
-//! What the operator counts, for Prometheus.
+//! The operator's Prometheus metrics.
 //!
-//! Names start with `holdfast_`. Gauges of a cluster carry its namespace and name and vanish with
-//! it. Not known here: who reads them (`metrics/http.rs` serves them).
+//! Names start with `holdfast_`. A cluster's gauges have its namespace and name as labels, and are
+//! removed with it.
 
 pub mod http;
 

@@ -1,4 +1,4 @@
-//! What programs say to whoever waits at a terminal: a line of progress, and why they failed.
+//! Terminal output that the binaries share: a progress line and the final error.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;

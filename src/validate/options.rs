@@ -1,9 +1,9 @@
-//! The engine options that `spec.config` may hold, and what each takes.
+//! The engine options that `spec.config` may set, and their valid values.
 //!
-//! An option is live, needs a restart, or is forbidden. Forbidden is what is not in the table: it
-//! is rendered from a field of its own, or would take the node out of the operator's hands. Values
-//! are checked here, since a node that starts refuses a file with a bad one, and all pods share
-//! the file. Not known here: what an option brings about.
+//! An option is applied live, needs a restart, or is forbidden. Every option that is not in the
+//! table is forbidden, because it has its own spec field or would interfere with the operator.
+//! Values are checked here because all pods share one file, and a node does not start with a bad
+//! value.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! What may be added to the pods.
+//! Validates `spec.podTemplate`.
 //!
-//! The API server refuses a whole StatefulSet for one bad label in it, and with it every other
-//! edit: so it is found here, and named. Not known here: how pods are made.
+//! The API server rejects a whole StatefulSet for one bad label, which would block every other
+//! edit. So such errors are found here and reported by field.
 
 use super::{Faults, resources};
 use crate::api::PodTemplate;

@@ -1,4 +1,4 @@
-//! The byte fields of the spec: their units, their bounds, and how they relate to each other.
+//! Validates the byte fields of the spec: their units, their bounds and how they relate.
 
 use std::collections::BTreeMap;
 

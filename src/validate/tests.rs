@@ -1,4 +1,4 @@
-//! What the operator refuses although the API server let it through, and what it fills in.
+//! Tests of the operator's own validation and defaults.
 
 use super::*;
 

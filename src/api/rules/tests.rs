@@ -1,4 +1,4 @@
-//! What each rule allows and refuses; that CEL agrees is proven on a real API server.
+//! Tests of what each rule accepts and rejects. End-to-end tests check that CEL agrees.
 
 use serde_json::{Value, json};
 

@@ -1,6 +1,4 @@
-//! Who may come in, and how: users, passwords, TLS.
-//!
-//! Not known here: what the rules of a user mean.
+//! Spec fields for authentication and encryption: users, passwords and TLS.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

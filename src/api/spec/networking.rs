@@ -1,6 +1,4 @@
-//! Who may speak with the nodes, and what clients are told to call them.
-//!
-//! Not known here: what enforces it.
+//! Spec fields for networking: who may connect, and which addresses the nodes announce.
 
 use std::collections::BTreeMap;
 

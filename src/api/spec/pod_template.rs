@@ -1,7 +1,6 @@
-//! What may be added to the pods: an allow-list.
+//! Spec fields that extend the pods.
 //!
-//! Nothing here can take a right that the node itself does not have. Not known here: how the node's
-//! own container looks.
+//! They are an allow-list: none of them can grant a privilege that the node's container lacks.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! Where the pods may run, and how far from each other.
-//!
-//! Not known here: what Kubernetes makes of it.
+//! Spec fields for pod placement and spreading.
 
 use std::collections::BTreeMap;
 

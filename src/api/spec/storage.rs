@@ -1,6 +1,4 @@
-//! Volumes, and what is written to them.
-//!
-//! Not known here: how a node writes.
+//! Spec fields for volumes and persistence.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

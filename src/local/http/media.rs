@@ -1,7 +1,7 @@
-//! Formats: what a client accepts, and what it sends.
+//! Content negotiation and the parsing of request bodies.
 //!
-//! Objects go out as JSON, whole, as tables, or as metadata only; they come in as JSON or YAML.
-//! Protobuf and CBOR are refused, and clients fall back. Not known here: routes.
+//! Responses are JSON: whole objects, tables or metadata only. Request bodies are JSON, YAML, or
+//! protobuf for the kinds that `kubectl create` sends. Other formats get status 415.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! From a request to a response.
-//!
-//! Not known here: connections, and how a watch goes on.
+//! Executes an API request against the store and builds the response.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! From path and query to what is asked for.
-//!
-//! Not known here: methods and bodies.
+//! Parses the path and the query of an API request.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! Watches: a response that goes on.
+//! Streams the response of a watch.
 //!
-//! A watch asks the store what happened since the version it has seen, writes it, and sleeps
-//! until the next change. It begins with what is there when no version is given. Bookmarks keep
-//! the client's version fresh. Not known here: routes.
+//! A watch reads the changes since its resource version, sends them, and sleeps until the next
+//! change. Without a version it begins with the existing objects. Bookmarks keep the client's
+//! version current.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -1,6 +1,4 @@
-//! The Node object and its Lease: proof that this kubelet lives.
-//!
-//! Not known here: pods.
+//! Registers the Node object and renews its Lease.
 
 use std::time::Duration;
 

@@ -1,10 +1,11 @@
-//! One pod's life, from its address to the end of its last process.
+//! The lifecycle of one pod, from its address to the exit of its last process.
 //!
 //! ```text
-//!   wait for volumes -> start -> run (probes, mounts) -> ended -> back off -> start ...
-//!                                  | deleted: SIGTERM, grace, SIGKILL, confirm
+//!   wait for volumes -> start -> run (probes, mounts) -> exited -> back off -> start ...
+//!                                  | deleted: SIGTERM, grace period, SIGKILL, confirm
 //! ```
-//! A pod has one container here; more are refused with a reason. Not known here: other pods.
+//!
+//! A pod with more than one container is refused with a reason.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;

@@ -1,8 +1,7 @@
-//! HTTP probes of a container: startup, liveness, readiness.
+//! A container's startup, liveness and readiness probes, as a state machine that the pod's task
+//! drives.
 //!
-//! A state machine over ticks: the pod's task asks when the next probe is due and tells how it
-//! went. Only `httpGet` is understood; a probe of another kind counts as passed. Not known here:
-//! what follows from a verdict.
+//! Only `httpGet` is supported. A probe of another kind counts as passed.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

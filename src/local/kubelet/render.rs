@@ -1,10 +1,9 @@
-//! From a pod's spec to a command, an environment and files.
+//! Translates a pod's spec into a command, an environment and files.
 //!
-//! ConfigMaps and Secrets become files below the pod's folder, an emptyDir a folder there, a
-//! claim a folder of its own that outlives the pod. Since a child shares our file system, mount
-//! paths in arguments and in mounted text are replaced by the folders that stand for them. The
-//! network has no namespaces either, so the node is told to bind to its pod's address alone.
-//! Not known here: when it runs.
+//! ConfigMaps and Secrets become files in the pod's directory, and an emptyDir a subdirectory. A
+//! claim gets a directory that outlives the pod. The child shares the host's file system, so mount
+//! paths in arguments and mounted text are replaced by those directories. It also shares the host's
+//! network, so the node binds only to its pod's address.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,6 +1,4 @@
-//! A pod's status as the kubelet reports it.
-//!
-//! Not known here: how the facts come about.
+//! Builds the pod status that the kubelet reports.
 
 use std::net::Ipv4Addr;
 

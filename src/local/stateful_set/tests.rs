@@ -1,4 +1,4 @@
-//! Promises of the StatefulSet controller.
+//! Tests of the embedded StatefulSet controller.
 
 use super::*;
 

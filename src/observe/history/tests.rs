@@ -1,4 +1,4 @@
-//! What is remembered between two looks, and for how long.
+//! Tests of what is remembered between reconciles, and for how long.
 
 use super::*;
 use std::ops::SubAssign;

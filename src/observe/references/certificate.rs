@@ -1,8 +1,8 @@
-//! Whether a new pod could use the TLS Secret and join the nodes that run.
+//! Checks whether a new pod could use the TLS Secret and join the running nodes.
 //!
-//! The checks are those of the node (`holdfast-pki`). The private key is checked when the Secret
-//! is read and is not kept; everything that depends on the time, the spec or the nodes is checked
-//! at each observation. Not known here: when the Secret is read, and what waits for it.
+//! The checks are the node's own (`holdfast-pki`). The private key is checked when the Secret is
+//! read, and is not kept. Everything that depends on the time, the spec or the nodes is checked at
+//! each observation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

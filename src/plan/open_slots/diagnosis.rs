@@ -1,14 +1,13 @@
-//! The state of one irregular slot, and the next step of its repair.
+//! Finds the state of one irregular slot, and the next step of its repair.
 //!
 //! A slot first gets exactly one owner. If another node has keys of it, the slot then moves to that
-//! node by the classic protocol, which is the only direction that is safe for clients:
+//! node by the classic migration protocol. No other direction is safe for clients.
 //!
 //! ```text
 //!   Claim ─> Announce ─> Import ─> Migrate ─> MoveKeys ─> Take ─> Close
 //! ```
 //!
-//! Each step is chosen from what the nodes report, so a repair can be resumed at any point.
-//! Not known here: whether the step is safe now.
+//! Each step is chosen from what the nodes report, so a repair can resume at any point.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,9 @@
-//! An object as it lies on a shelf.
+//! The compact form in which an object is cached.
 //!
-//! A pod as it comes takes some 40 kB, and still 5 kB in a hundred small pieces without all that
-//! nobody reads. Those pieces lie among what a look needs for a moment, and keep its pages from
-//! going back to the kernel. So objects are kept as JSON, in one piece, and read anew for each
-//! look.
-//! Not known here: whose they are, and where they come from.
+//! A parsed pod takes about 40 kB. Without unused fields it still takes 5 kB in a hundred small
+//! allocations. Those are interleaved with a reconcile's temporary data, and keep its pages from
+//! being returned to the kernel. So objects are stored as one JSON allocation, and parsed for each
+//! reconcile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

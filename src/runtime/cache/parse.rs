@@ -1,10 +1,8 @@
-//! A `RedisCluster` as the API server gave it, read field by field.
+//! Parses a `RedisCluster`, and names the field that cannot be parsed.
 //!
-//! The API server checks objects by the definition that is installed there, which may be newer or
-//! older than this operator. One that cannot be read is kept all the same, with its fault: its
-//! status must be told, and must not be lost, since it carries the cluster's identity. Its spec is
-//! a blank that nobody plans on.
-//! Not known here: what is done about a fault.
+//! The installed CRD may be newer or older than this operator. An object with an unreadable spec is
+//! still cached, with its error: the error must be reported, and the status holds the cluster's
+//! identity. Its spec is replaced by a placeholder that is never planned on.
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! What a shelf shows after events and lists.
+//! Tests of a cache's contents after events and lists.
 
 use super::*;
 

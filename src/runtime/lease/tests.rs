@@ -1,4 +1,4 @@
-//! The Lease against an API server that is played by a script.
+//! Tests of leader election against a scripted API server.
 
 use super::*;
 

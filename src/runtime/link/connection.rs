@@ -1,8 +1,8 @@
-//! A connection to a node that holds no buffer between two exchanges.
+//! A connection to a node that holds no buffer while it is idle.
 //!
-//! The operator keeps one to every pod, and nearly all of them are idle: with the `redis` crate's
-//! own, at 21 kB each, they were more than half of its memory. Requests and replies are the
-//! crate's. Not known here: whom it speaks with.
+//! The operator keeps one to every pod, and nearly all are idle. The `redis` crate's connections
+//! take 21 kB each, which would be more than half of the operator's memory. Its encoder and parser
+//! are still used.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! The connection to a node against a node that is played by a script.
+//! Tests of node connections against a scripted node.
 
 use super::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,6 +1,4 @@
-//! The operator's HTTP port: `/metrics`, `/livez`, `/readyz`.
-//!
-//! Not known here: what the values mean.
+//! The operator's HTTP endpoints: `/metrics`, `/livez` and `/readyz`.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

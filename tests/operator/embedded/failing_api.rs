@@ -1,4 +1,5 @@
-//! Real nodes, and an operator whose API server refuses, loses and hides, and which is killed.
+//! Real nodes, with an operator that is killed and whose API server refuses requests and loses
+//! responses and events.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,8 +1,8 @@
-//! The embedded API with pods in which nothing runs but a control port.
+//! The embedded API with fake nodes, which serve only a control port.
 //!
-//! Hundreds of real nodes would need more processors than the operator that is to be measured. A
-//! stand-in obeys the orders of a cluster's birth and tells a state of the real size; gossip takes
-//! no time. Not known here: failures, and keys.
+//! Hundreds of real nodes would use more CPU than the operator that is being measured. A fake node
+//! obeys the bootstrap commands and reports a state of realistic size. Gossip is instant. Failures
+//! and keys are not modelled.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

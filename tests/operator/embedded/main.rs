@@ -1,6 +1,6 @@
-//! The operator's own program against the embedded API: many clusters, a large one, an API server
-//! that fails, two leaders, an object made anew. Each commit tries a small size;
-//! `tests/operator/exhaustive` the whole.
+//! Tests of the operator's binaries against the embedded API.
+//!
+//! `cargo test` runs small sizes, and `tests/operator/exhaustive` the full ones.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 

@@ -1,4 +1,4 @@
-//! Real nodes are left in many states of a manual reshard at once, and the operator repairs all.
+//! The operator repairs real nodes that are left in many states of a manual reshard at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

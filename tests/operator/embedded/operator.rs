@@ -1,6 +1,6 @@
-//! `holdfast run` as a process, behind a relay that counts its requests and can spoil them.
+//! Runs `holdfast run` as a process, behind a relay that counts its requests and injects faults.
 //!
-//! The Lease passes untouched and uncounted. Not known here: what the operator is asked for.
+//! Requests for the Lease are neither counted nor disturbed.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;

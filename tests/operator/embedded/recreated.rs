@@ -1,4 +1,4 @@
-//! Another object takes a cluster's name between two looks of the operator.
+//! A cluster is deleted and recreated under the same name between two reconciles.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Real nodes and Secrets as users make them: certificates with defects, and passwords that end in
-//! a line break.
+//! Real nodes with Secrets as users make them: defective certificates, and passwords that end in a
+//! line break.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Connections to the API server that stay open and carry nothing any more, as behind a load
-//! balancer that has lost its backend. New connections work.
+//! Connections to the API server stay open but carry no data, as behind a load balancer that has
+//! lost its backend. New connections work.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

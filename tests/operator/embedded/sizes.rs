@@ -1,4 +1,4 @@
-//! What many clusters cost the operator at rest, and a large one at its birth.
+//! The operator's resource use with many idle clusters, and while it creates a large one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

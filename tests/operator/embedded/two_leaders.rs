@@ -1,8 +1,8 @@
-//! Two operators that both believe that they lead, in every order of their steps.
+//! Two operators both believe that they are the leader, in every interleaving of their steps.
 //!
-//! The Lease is the real one on the embedded API, and the nodes are real. Each operator has eight
-//! steps, which gives 12,870 interleavings. Once a node has heard the later one, it must refuse
-//! every order of the former, and it must never refuse the later one.
+//! The Lease is on the embedded API, and the nodes are real. Each operator has eight steps, which
+//! gives 12,870 interleavings. Once a node has seen the later token, it must refuse every command
+//! of the earlier operator. It must never refuse the later one.
 
 use std::net::TcpListener;
 use std::path::Path;

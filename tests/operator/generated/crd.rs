@@ -1,4 +1,4 @@
-//! `crds/redisclusters.yaml` is what the types say, and the samples fit it.
+//! `crds/redisclusters.yaml` matches the types, and the samples are valid.
 
 use holdfast::api::{RULES, RedisCluster, crd, crd_yaml};
 use holdfast::validate::{Defaults, validate};

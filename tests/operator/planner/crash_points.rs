@@ -1,15 +1,17 @@
-//! The operator is interrupted at every effect of every scenario, and starts anew.
+//! Interrupts the operator at every effect of every scenario, and restarts it.
 //!
-//! A scenario is first run clean, and its effects are counted: each step of a plan (a death that is
-//! told to several nodes is several effects) and each status that is written. Then, for each effect
-//! and each kind of trouble, the world is taken as it was before that pass, and goes through the
-//! same pass with the trouble. Promises are watched over at every effect; the end must be that of
-//! the clean run, and then nothing more may be done.
+//! A scenario first runs without faults, and its effects are counted: each status write and each
+//! step, or each request of a step that addresses several nodes. Then, for each effect and each
+//! kind of fault, the model is reset to the start of that reconcile and run with the fault.
+//! Invariants are checked at every effect. The final state must equal that of the clean run, and
+//! nothing more may be planned.
 //!
-//!   clean run   look act act act status | look act status | look ... rest
-//!                            ^ dies here: a new operator, which remembers nothing, looks
+//! ```text
+//!   clean run   observe act act act status | observe act status | observe ... converged
+//!                               ^ crash: a new operator continues, without any history
+//! ```
 //!
-//! Each commit tries a sample; `tests/operator/exhaustive` tries every one and prints the numbers.
+//! `cargo test` runs a sample. `tests/operator/exhaustive` runs every case and prints the counts.
 
 mod operator;
 mod scenarios;

@@ -1,4 +1,4 @@
-//! What the plan and the status make of losses, full volumes, stuck pods and foreign objects.
+//! How the plan and the status handle data losses, full volumes, stuck pods and foreign objects.
 
 use holdfast::api::{LastServed, RedisClusterStatus};
 use holdfast::facts::*;

@@ -1,4 +1,5 @@
-//! The planner by scenarios and by properties; see `script.rs` and `properties.rs`.
+//! Tests of the planner against a model: golden scenarios (`script.rs`, `scenarios/`), properties,
+//! crash points and spec mutations.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 

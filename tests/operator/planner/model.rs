@@ -1,9 +1,9 @@
-//! A small world for the planner: pods, machines and nodes, just true enough to be planned for.
+//! A model of pods, Kubernetes nodes and Holdfast nodes, with just enough detail to plan for.
 //!
-//! One tick is half a second. In a tick Kubernetes makes and removes pods, containers start, and
-//! the nodes gossip, sync, elect and move slots (`nodes.rs`). Steps are carried out in
-//! `effects.rs`, which also watches over what must never happen; `observe.rs` makes an observation.
-//! Every slot that was ever written holds one key, so "which slots have their key" is the data.
+//! One tick is half a second. In a tick, Kubernetes creates and removes pods, containers start, and
+//! the nodes gossip, sync, elect and migrate slots (`nodes.rs`). `effects.rs` carries out steps and
+//! checks invariants. `observe.rs` makes an observation. Every slot that was ever written holds one
+//! key, so the data is the set of slots that still have their key.
 
 mod effects;
 mod nodes;

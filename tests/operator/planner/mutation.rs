@@ -1,12 +1,13 @@
-//! The object is edited in every way that its schema suggests (`tests/operator/edits`).
+//! Applies every edit that `tests/operator/edits` derives from the schema.
 //!
-//! An edit goes through the embedded API, and what that admits through the planner and the model.
-//! Four oracles judge:
+//! An edit goes through the embedded API, and if it is admitted, through the planner and the model.
+//! Four oracles check the result:
 //!
-//! 1. what the object says is what pods and nodes have;
-//! 2. the same object gives the same state, whatever came before it;
-//! 3. after bad wishes a good one heals without a hand;
-//! 4. what is admitted converges, or names the field or the person that it waits for.
+//! 1. The pods and nodes match the spec.
+//! 2. The same spec gives the same state, whatever came before it.
+//! 3. A valid spec after invalid ones converges without manual steps.
+//! 4. An admitted spec converges, or the status names the field or the user action that it waits
+//!    for.
 
 use holdfast::local::bootstrap::{empty_store, seed_objects};
 use holdfast::plan::{Plan, WaitingFor};

@@ -1,7 +1,7 @@
-//! What holds of every plan, over generated wishes and troubles.
+//! Properties of every plan, over generated specs and faults.
 //!
-//! The world itself notes broken promises (`world/effects.rs`): slots handed out twice, a last
-//! copy deleted, a takeover from the living, a shard deleted before it was empty.
+//! The model records violated invariants (`model/effects.rs`): slots assigned twice, a last copy
+//! deleted, a takeover from a live primary, or a shard deleted before it was empty.
 
 use holdfast::plan::{Plan, Step};
 use proptest::prelude::*;

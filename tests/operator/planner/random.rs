@@ -1,4 +1,4 @@
-//! Chance that is the same in every run.
+//! Deterministic pseudo-random numbers.
 
 /// Knuth's MMIX generator.
 pub(crate) struct Dice(pub(crate) u64);

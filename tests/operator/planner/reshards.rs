@@ -1,4 +1,5 @@
-//! Whatever a person does to a slot, and whatever happens meanwhile, it ends up with its key.
+//! After any manual change to a slot, and any fault meanwhile, the slot's owner ends up with its
+//! key.
 
 use holdfast::facts::IrregularSlots;
 use holdfast_wire::slot::SLOTS;

@@ -1,7 +1,7 @@
-//! Golden scenarios: a file of commands, each followed by what the planner says to it.
+//! Runs golden scenarios: files of commands, each followed by the planner's response.
 //!
-//! A line that begins with `> ` is a command; everything else but comments is output and is
-//! compared. `UPDATE_EXPECT=1` writes the outputs anew. Node ids are shortened to `node-<n>`.
+//! A line that begins with `> ` is a command. Every other line, except comments, is expected
+//! output. `UPDATE_EXPECT=1` rewrites the output. Node ids are shortened to `node-<n>`.
 
 use std::fmt::Write as _;
 

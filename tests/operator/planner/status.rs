@@ -1,4 +1,4 @@
-//! What the status says over the course of a job.
+//! Tests of the status over the course of an operation.
 
 use holdfast::api::{Operation, RedisClusterStatus};
 use holdfast::facts::NodeView;

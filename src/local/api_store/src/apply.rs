@@ -1,13 +1,12 @@
-//! Who owns which field, and server-side apply.
+//! Field ownership and server-side apply.
 //!
-//! Each write records in `metadata.managedFields` which fields it set. An apply merges the given
-//! configuration into the live object; a field that it would *change* and that another manager
-//! owns is a conflict, unless forced. Fields that the same manager applied before and gives no
-//! longer are removed when nobody else owns them. An update takes what it changes from others,
-//! as Kubernetes does.
+//! Each write records the fields that it set in `metadata.managedFields`. An apply merges a
+//! configuration into the live object. Changing a field that another manager owns is a conflict,
+//! unless the apply is forced. Fields that the manager applied before and now omits are removed if
+//! they have no other owner. An update takes over the fields that it changes, as in Kubernetes.
 //!
-//! Not covered: `managedFields` given by a client (a reset by `[{}]` included), and versions:
-//! there is one per type. Not known here: storage and schemas.
+//! Not supported: `managedFields` sent by a client, including a reset with `[{}]`, and more than
+//! one version of a type.
 
 use serde_json::{Map, Value, json};
 

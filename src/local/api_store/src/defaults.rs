@@ -1,7 +1,7 @@
-//! Defaults that an API server fills into built-in types.
+//! Server-side defaults of built-in types.
 //!
-//! Only those which clients and controllers here read back; the rest is left as written. Custom
-//! types take their defaults from their schema. Not known here: storage.
+//! Only the defaults that clients and controllers here read back are filled in. Custom types take
+//! theirs from the schema.
 
 use serde_json::{Value, json};
 

@@ -1,6 +1,5 @@
-//! Discovery: which groups, versions and resources are served, in both formats.
-//!
-//! Not known here: paths and headers; the HTTP skin asks for a document.
+//! API discovery: the served groups, versions and resources, in the legacy and the aggregated
+//! format.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

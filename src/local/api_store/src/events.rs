@@ -1,8 +1,8 @@
-//! Events in both API groups: what is written to `events.k8s.io` is read as a core event, too.
+//! Mirrors events from `events.k8s.io` into the core group.
 //!
-//! Kubernetes keeps one object and shows it in two groups. Here the newer form is stored as it is
-//! and mirrored into the core group, where `kubectl get events` and `describe` look; core events
-//! are not mirrored back. Not known here: who reports what.
+//! Kubernetes stores one object and serves it in both groups. Here the newer form is stored and
+//! copied to the core group, which `kubectl get events` and `kubectl describe` read. Core events
+//! are not copied back.
 
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
-//! How a request fails: the HTTP codes, reasons and texts that clients of Kubernetes know.
+//! API errors: the HTTP codes, reasons and messages that Kubernetes clients expect.
 //!
-//! The wording follows apimachinery's `api/errors` and `util/validation/field`, since scripts and
-//! people match on it. Not known here: which rule was broken.
+//! The wording follows apimachinery's `api/errors` and `util/validation/field`, because scripts
+//! match on it.
 
 use serde_json::{Value, json};
 

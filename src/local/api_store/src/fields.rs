@@ -1,18 +1,17 @@
-//! Sets of fields: what a manager owns, in the format of `managedFields`.
+//! The set of fields that a manager owns, in the format of `managedFields`.
 //!
-//! A set is a tree along the object. A node that is a member stands for "this field"; its
-//! children stand for fields below it.
+//! A set is a tree with the shape of the object. A tree node that is a member stands for that
+//! field, and its children for the fields below it.
 //!
 //! ```text
-//!   f:spec                      not a member: nobody owns the whole of spec
+//!   f:spec                      not a member: no manager owns the whole spec
 //!     f:shards                  member
 //!     f:containers
 //!       k:{"name":"node"}       member (written as "."): the item itself
 //!         f:image               member
 //! ```
 //!
-//! Invariant: a node is a member or has children, or both; the empty set is an empty root.
-//! Not known here: managers, conflicts and times.
+//! Invariant: every tree node is a member, has children, or both. The empty set is an empty root.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! The garbage collector and the end of namespaces.
+//! The garbage collector and namespace deletion.
 //!
-//! An object whose owners are all gone is deleted. An owner that is deleted in the foreground
-//! waits for its dependents that block it. A terminating namespace is emptied, then removed.
-//! It runs when it is called, not by itself, so that a simulation can delay it. Not known here:
-//! owners in other namespaces, which Kubernetes does not allow either.
+//! An object whose owners are all gone is deleted. An owner that is deleted in the foreground waits
+//! for its blocking dependents. A terminating namespace is emptied and then removed. The collector
+//! runs only when called, so that a simulation can delay it. As in Kubernetes, an owner cannot be
+//! in another namespace.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

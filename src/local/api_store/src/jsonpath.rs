@@ -1,6 +1,7 @@
-//! The JSON paths of printer columns and scale: `.a.b`, `['a.b']`, `[0]`, `[?(@.type=="Ready")]`.
+//! The JSONPath subset for printer columns and the scale subresource: `.a.b`, `['a.b']`, `[0]` and
+//! `[?(@.type=="Ready")]`.
 //!
-//! Not covered: recursive descent, slices, unions. Not known here: what the value is for.
+//! Not supported: recursive descent, slices and unions.
 
 use serde_json::Value;
 

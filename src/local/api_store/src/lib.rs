@@ -1,23 +1,22 @@
-//! The embedded Kubernetes API: its store and its rules, as a value.
+//! The store and the rules of the embedded Kubernetes API, without I/O.
 //!
-//! [`ApiStore`] holds objects as JSON and answers get, list, create, update, patch, delete and
-//! watch as a Kubernetes API server does: resource versions, generations, finalizers, owner
-//! references, field ownership (server-side apply), status and scale subresources, schema
-//! defaulting, pruning and validation, selectors, tables. It is pure: the time is an argument of
-//! each call, random ids come from a seed given at construction, and a watch is a question
-//! ("what happened after version N?"), so that the same calls give the same bytes. A clone is a
-//! snapshot.
+//! [`ApiStore`] holds objects as JSON and serves get, list, create, update, patch, delete and watch
+//! like a Kubernetes API server. It implements resource versions, generations, finalizers, owner
+//! references, server-side apply, the status and scale subresources, schema defaulting, pruning and
+//! validation, selectors and tables.
+//!
+//! It is deterministic. The time is an argument of each call, random ids come from a seed, and a
+//! watch is a query for the changes after a version. A clone is a snapshot.
 //!
 //! ```text
 //!   request -> Target + Context -> patch.rs  -> schema.rs  -> apply.rs  -> store.rs -> watch.rs
-//!                                  (make the    (default,     (who owns    (version,   (log of
-//!                                   new body)    prune, deny)  the fields)   commit)    events)
+//!                                  (build the   (default,     (field       (version,   (event
+//!                                   new body)    prune, deny)  ownership)   commit)     log)
 //! ```
 //!
-//! What it does not cover: admission webhooks, RBAC, CEL (a rule is given as a predicate),
-//! conversion between versions, most of the built-in kinds' own validation, and of the merge
-//! rules only those lists that [`lists`] names. It never pretends to be a production Kubernetes.
-//! Not known here: sockets, clocks, processes, and who the clients are.
+//! Not supported: admission webhooks, RBAC, CEL (a rule is a Rust predicate), version conversion,
+//! most validation of built-in kinds, and merging of lists that [`lists`] does not name. It is not
+//! meant for production.
 
 pub mod apply;
 pub mod defaults;

@@ -1,9 +1,9 @@
 //! Which lists are merged item by item, and by which keys.
 //!
-//! For a custom type the schema says so (`x-kubernetes-list-type`, `x-kubernetes-list-map-keys`,
-//! `x-kubernetes-map-type: atomic`). For built-in types this table stands in for Kubernetes'
-//! annotated schemas: the lists of pods, services, metadata and conditions. Every other list is
-//! atomic: the last writer owns it whole. Not known here: values.
+//! A custom type declares this in its schema (`x-kubernetes-list-type`,
+//! `x-kubernetes-list-map-keys`, `x-kubernetes-map-type: atomic`). For built-in types, a table here
+//! covers the lists of pods, services, metadata and conditions. Every other list is atomic: its
+//! last writer owns all of it.
 
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
-//! Small accessors on objects as JSON, and the one time format of Kubernetes.
+//! Accessors for objects as JSON, and Kubernetes' timestamp formats.
 //!
-//! Every accessor is total: a missing or mistyped field reads as empty. Not known here: kinds.
+//! No accessor fails: a missing or mistyped field reads as empty.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value};

@@ -1,9 +1,8 @@
-//! OpenAPI: what `kubectl explain`, `apply` and `--validate` read.
+//! The OpenAPI documents that `kubectl explain`, `apply` and `--validate` read.
 //!
-//! Version 3 has a document for each group and version with the types' schemas and the
-//! operations' parameters, from which kubectl learns that the server validates fields itself.
-//! Version 2 is one document with the same definitions. Types without a schema are described as
-//! open objects. Not known here: transport formats.
+//! Version 3 has one document per group and version. It holds the schemas and the parameters of
+//! operations, from which kubectl learns that the server validates fields. Version 2 is one
+//! document with the same definitions. Types without a schema are described as open objects.
 
 use serde_json::{Map, Value, json};
 

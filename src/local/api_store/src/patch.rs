@@ -1,7 +1,6 @@
-//! Patches: from a live object and a patch to the wished object.
+//! Applies a patch to a live object.
 //!
-//! Server-side apply is in `apply.rs`, strategic merge in `strategic.rs`. Not known here:
-//! storage, validation, ownership.
+//! Server-side apply is in `apply.rs`, and strategic merge in `strategic.rs`.
 
 use serde_json::Value;
 

@@ -1,7 +1,6 @@
-//! The table of resource types: what is served, under which names, with which rules.
+//! The table of served resource types, with their names and rules.
 //!
-//! Built-in types are rows of [`builtin`]; a custom type is read from its
-//! CustomResourceDefinition. Not known here: objects.
+//! [`builtin`] lists the built-in types. A custom type is read from its CustomResourceDefinition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! Structural schemas: unknown fields, defaults, and validation with Kubernetes' texts.
+//! Structural schemas: pruning, defaulting, and validation with Kubernetes' messages.
 //!
-//! Understood: types, enum, bounds, lengths, patterns, required, properties,
-//! additionalProperties, items, nullable, allOf/anyOf/oneOf/not, and the extensions
-//! int-or-string and preserve-unknown-fields. Not covered: formats, uniqueItems beyond sets and
-//! keyed lists. Not known here: CEL (see `resource::Rule`).
+//! Supported: types, enum, bounds, lengths, patterns, required, properties, additionalProperties,
+//! items, nullable, allOf, anyOf, oneOf, not, and the extensions int-or-string and
+//! preserve-unknown-fields. Not supported: formats, and uniqueItems beyond sets and keyed lists.
+//! `resource::Rule` takes the place of CEL.
 
 use serde_json::{Map, Value};
 

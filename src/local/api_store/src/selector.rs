@@ -1,7 +1,7 @@
-//! Label and field selectors, as they stand in a query.
+//! Label and field selectors.
 //!
 //! Labels: `a=b`, `a==b`, `a!=b`, `a in (x,y)`, `a notin (x)`, `a`, `!a`. Fields: `path=value`,
-//! `path==value`, `path!=value` on any path. Not known here: which objects there are.
+//! `path==value` and `path!=value`, on any path.
 
 use serde_json::Value;
 

@@ -1,15 +1,14 @@
-//! The store: objects by type, namespace and name, and the one version counter.
+//! The store: objects by type, namespace and name, and one resource version counter.
 //!
 //! ```text
-//!   create, update, patch -> write.rs (make the new object) -> commit (here)
-//!   delete                -> delete.rs                       -> commit or drop (here)
+//!   create, update, patch -> write.rs (build the new object) -> commit (here)
+//!   delete                -> delete.rs                        -> commit or drop (here)
 //! ```
 //!
-//! Every change takes the next version, stamps it on the object and appends one event to the
-//! log. Objects are shared and never changed in place, so that a reader keeps what it read.
-//! Invariant: an object in the store has name, uid, creationTimestamp and resourceVersion.
-//! Not known here: what a change is allowed to do (`write.rs`), and what follows from it
-//! (`garbage.rs`).
+//! Every change takes the next version, sets it on the object, and appends one event to the log.
+//! Objects are shared and never changed in place, so a reader keeps what it read.
+//!
+//! Invariant: every stored object has a name, a uid, a creationTimestamp and a resourceVersion.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

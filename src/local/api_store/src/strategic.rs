@@ -1,8 +1,8 @@
-//! Strategic merge patch: a merge patch that knows the keys of lists.
+//! Strategic merge patch, which merges lists by key. Custom types do not support it.
 //!
-//! Understood: merge keys of `lists.rs`, `$patch: delete | replace | merge` in maps and items,
-//! `$deleteFromPrimitiveList/x`, `$setElementOrder/x`, `$retainKeys`. A list without a merge key
-//! is replaced. Not known here: custom types, which do not support this format.
+//! Supported: the merge keys of `lists.rs`, `$patch: delete | replace | merge` in maps and items,
+//! `$deleteFromPrimitiveList/x`, `$setElementOrder/x` and `$retainKeys`. A list without a merge key
+//! is replaced.
 
 use serde_json::{Map, Value};
 

@@ -1,7 +1,7 @@
-//! Tables: what `kubectl get` prints, rendered by the server.
+//! Renders the tables that `kubectl get` prints.
 //!
-//! Built-in kinds have their columns here, custom ones bring theirs. The age of an object is
-//! computed against the time of the request. Not known here: widths and headings on a terminal.
+//! The columns of built-in kinds are defined here, and those of custom kinds in their CRD. Ages are
+//! relative to the time of the request.
 
 use std::sync::Arc;
 

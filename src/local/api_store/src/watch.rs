@@ -1,8 +1,7 @@
-//! What happened, in order: the log behind every watch.
+//! The ordered event log behind every watch.
 //!
-//! The log is bounded. A watcher that asks for a version before its beginning is told that the
-//! version has expired, lists again, and goes on from there, as with a real API server. Not known
-//! here: connections; a watcher is whoever asks `since`.
+//! The log is bounded. As on a real API server, a watcher that asks for an older version gets an
+//! Expired error and must list again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

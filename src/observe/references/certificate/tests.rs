@@ -1,4 +1,4 @@
-//! What the operator demands of a TLS Secret, with and without TLS between the nodes.
+//! Tests of the requirements on a TLS Secret, with and without TLS between the nodes.
 
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{

@@ -1,8 +1,7 @@
-//! Good and bad edits of a `RedisCluster`, made from its definition's own schema.
+//! Generates valid and invalid edits of a `RedisCluster` from the CRD's schema.
 //!
-//! Every field gets: absent, null, wrong types, its default, its bounds, what lies just outside of
-//! them, and changes that make sense. A new field is tried without a line here.
-//! Not known here: which edits are refused, and what the others bring about.
+//! Each field is tried absent, null, with wrong types, with its default, at and just beyond its
+//! bounds, and with plausible changes. A new field is covered automatically.
 
 use serde_json::{Map, Value, json};
 

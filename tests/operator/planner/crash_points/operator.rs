@@ -1,4 +1,4 @@
-//! The operator's loop against the model, with a hand that can stop it at any effect.
+//! The operator's reconcile loop against the model, with a fault hook at every effect.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! What the operator is interrupted at: each job that it has.
+//! The scenarios that are interrupted, one for each job of the operator.
 
 use serde_json::{Value, json};
 

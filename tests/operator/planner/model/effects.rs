@@ -1,4 +1,4 @@
-//! Carrying out a step in the model, and noting every broken promise.
+//! Carries out a step in the model, and records every violated invariant.
 
 use std::rc::Rc;
 

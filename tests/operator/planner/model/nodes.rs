@@ -1,4 +1,4 @@
-//! The nodes: who knows whom, who follows whom, who owns and who holds what.
+//! The modelled nodes: membership, replication, slot ownership and keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 

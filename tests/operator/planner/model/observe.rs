@@ -1,4 +1,4 @@
-//! An observation of the world, as the operator's observe stage would make it.
+//! Observes the model as the operator's observe stage would.
 
 use std::collections::BTreeMap;
 

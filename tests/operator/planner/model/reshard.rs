@@ -1,7 +1,8 @@
-//! Resharding by hand and its repair: marks, keys outside their owner, views that differ.
+//! Models manual resharding and its repair: slot marks, keys outside their owner, and differing
+//! views.
 //!
-//! A slot's one key stands for any part of its keys: a key that is in two places is the same key
-//! on both sides, and one on a non-owner is what a MIGRATE has moved.
+//! A slot's one key stands for any subset of its keys. A key in two places is the same key on both
+//! sides, and a key on a non-owner was moved there by MIGRATE.
 
 use std::collections::BTreeMap;
 

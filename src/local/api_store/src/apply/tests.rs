@@ -1,4 +1,4 @@
-//! Promises of field ownership.
+//! Tests of field ownership.
 
 use serde_json::{Value, json};
 

@@ -1,7 +1,5 @@
-//! What an object must satisfy before it is stored.
-//!
-//! Names, the schema and the rules of custom types, and the few fields of built-in types that may
-//! not change. Not known here: how the object came about.
+//! Validates an object before it is stored: its name, the schema and rules of a custom type, and
+//! the immutable fields of built-in types.
 
 use serde_json::Value;
 

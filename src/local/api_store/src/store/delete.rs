@@ -1,8 +1,8 @@
-//! Deletion: at once, with grace, or held by finalizers.
+//! Deletion: immediate, graceful, or delayed by finalizers.
 //!
-//! A pod that runs gets a deletionTimestamp and waits for its kubelet, which deletes it again
-//! with grace 0. An object with finalizers waits until the last is removed. A namespace waits
-//! until it is empty (`garbage.rs`). Not known here: who removes finalizers.
+//! A running pod gets a deletionTimestamp and stays until its kubelet deletes it again with a grace
+//! period of 0. An object with finalizers stays until the last one is removed. A namespace stays
+//! until it is empty (`garbage.rs`).
 
 use std::sync::Arc;
 

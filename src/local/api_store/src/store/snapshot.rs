@@ -1,7 +1,6 @@
-//! Saving and restoring a whole store, for those who want it to outlive a process.
+//! Saves and restores a whole store.
 //!
-//! The history of changes is not saved: watchers of the old store are told to list again. Not
-//! known here: files.
+//! The event log is not saved, so watchers of the old store must list again.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Promises of the store, each as a client sees it.
+//! Tests of the store, as a client sees it.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Create, update and patch: from a request to the object that is committed.
+//! Create, update and patch: from a request to the committed object.
 //!
-//! The order is that of an API server: identity, patch, unknown fields and defaults, what the
-//! door (whole object, status, scale) lets through, generation, ownership, validation, commit.
-//! An update that changes nothing commits nothing. Not known here: deletion and its order.
+//! The order is that of an API server: identity, patch, pruning and defaults, restriction to the
+//! subresource (status, scale or none), generation, field ownership, validation, commit. An update
+//! that changes nothing commits nothing.
 
 use std::sync::Arc;
 
