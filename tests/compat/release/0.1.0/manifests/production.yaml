@@ -1,0 +1,20 @@
+# What a cluster that matters decides before it is made: volumes, memory, machines, who may connect.
+apiVersion: holdfast.dev/v1alpha1
+kind: RedisCluster
+metadata:
+  name: production
+spec:
+  shards: 3
+  resources:
+    requests: {cpu: 100m, memory: 1Gi}
+    limits: {cpu: "2", memory: 1Gi}
+  maxMemory: auto
+  storage: {size: 4Gi}
+  persistence: {mode: aof, fsync: everysec}
+  scheduling:
+    spread: {node: Required}
+  networking:
+    networkPolicy:
+      clients: [{podSelector: {matchLabels: {app: shop}}}]
+  rebalance: {bandwidthPerSecond: 50Mi}
+  scaleIn: {maxStep: 1}

@@ -1,0 +1,117 @@
+//! Finds the recorded releases, and writes or compares their fixtures.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+/// One fact about an interface on each line. A later release may only add lines.
+pub type Surface = BTreeSet<String>;
+
+/// A path below the root of the repository.
+pub fn in_repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// The folder to write, when `record` runs the tests.
+pub fn recording() -> Option<PathBuf> {
+    std::env::var_os("HOLDFAST_RECORD").map(PathBuf::from)
+}
+
+/// The folders of all releases. While recording, it is the new one, which its release must pass.
+pub fn releases() -> Vec<PathBuf> {
+    if let Some(folder) = recording() {
+        return vec![folder];
+    }
+    let mut found = entries(&in_repository("tests/compat/release"));
+    found.retain(|path| name(path).starts_with(|first: char| first.is_ascii_digit()));
+    assert!(!found.is_empty(), "no release is recorded");
+    found
+}
+
+/// The sorted entries of a folder.
+pub fn entries(folder: &Path) -> Vec<PathBuf> {
+    let listed = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    let mut found: Vec<PathBuf> = listed.map(|entry| entry.unwrap().path()).collect();
+    found.sort();
+    found
+}
+
+pub fn name(path: &Path) -> &str {
+    path.file_name().unwrap().to_str().unwrap()
+}
+
+pub fn read(file: &Path) -> String {
+    let text = fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
+    assert!(!text.is_empty(), "{} is empty", file.display());
+    text
+}
+
+/// Reads YAML or JSON.
+pub fn read_yaml(file: &Path) -> Value {
+    serde_norway::from_str(&read(file)).unwrap()
+}
+
+pub fn write(file: &Path, text: &str) {
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, text).unwrap();
+}
+
+pub fn write_lines(file: &Path, lines: impl IntoIterator<Item = impl AsRef<str>>) {
+    write(file, &lines.into_iter().fold(String::new(), |text, line| text + line.as_ref() + "\n"));
+}
+
+/// Copies a file or a whole folder.
+pub fn copy(from: &Path, to: &Path) {
+    if from.is_dir() {
+        entries(from).iter().for_each(|entry| copy(entry, &to.join(name(entry))));
+    } else {
+        fs::create_dir_all(to.parent().unwrap()).unwrap();
+        fs::copy(from, to).unwrap_or_else(|e| panic!("{}: {e}", from.display()));
+    }
+}
+
+/// Fails with all the differences from a fixture, if there are any.
+pub fn assert_no_breaks(fixture: &Path, breaks: &[String]) {
+    assert!(
+        breaks.is_empty(),
+        "incompatible with {}:\n  {}",
+        fixture.display(),
+        breaks.join("\n  ")
+    );
+}
+
+/// Asserts that every line that a release recorded in `file` is still in `today`.
+pub fn assert_kept(file: &str, today: &Surface) {
+    assert_each(file, today, |line| today.contains(line));
+}
+
+/// Asserts that `holds` is true of every line that a release recorded in `file`.
+pub fn assert_each(file: &str, to_record: &Surface, holds: impl Fn(&str) -> bool) {
+    if let Some(folder) = recording() {
+        write_lines(&folder.join(file), to_record);
+    }
+    for release in releases() {
+        let (fixture, lost) = (release.join(file), |line| format!("lost: {line}"));
+        let text = read(&fixture);
+        let breaks: Vec<String> = text.lines().filter(|line| !holds(line)).map(lost).collect();
+        assert_no_breaks(&fixture, &breaks);
+    }
+}
+
+/// The series of an OpenMetrics text as `name{label,label}`, and the type of each family.
+pub fn metrics(text: &str) -> Surface {
+    let fact = |line: &str| {
+        if line.starts_with('#') {
+            return line.strip_prefix("# TYPE ").map(str::to_owned);
+        }
+        let Some((name, labels)) = line.split_once('{') else {
+            return line.split(' ').next().map(str::to_owned);
+        };
+        let labels = labels.split("\",").filter_map(|label| Some(label.split_once('=')?.0));
+        let labels: Vec<&str> = labels.collect::<BTreeSet<_>>().into_iter().collect();
+        Some(format!("{name}{{{}}}", labels.join(",")))
+    };
+    text.lines().filter_map(fact).collect()
+}

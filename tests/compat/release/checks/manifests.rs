@@ -1,0 +1,110 @@
+//! Earlier manifests stay valid and give the same pods, so an operator upgrade restarts none.
+
+use std::path::Path;
+
+use holdfast::api::{RedisCluster, crd};
+use holdfast::resources::{configuration, stateful_set};
+use holdfast::validate::{Defaults, ValidatedCluster, validate};
+use holdfast_api_store::schema;
+use serde_json::{Value, json};
+
+use crate::fixtures::{
+    assert_no_breaks, copy, entries, in_repository, name, read, read_yaml, recording, releases,
+    write,
+};
+
+/// Fields whose content is a Kubernetes type.
+const EMBEDDED: [&str; 4] = ["affinity", "tolerations", "topologySpreadConstraints", "clients"];
+
+fn crd_schema() -> Value {
+    let mut crd = serde_json::to_value(crd()).unwrap();
+    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take()
+}
+
+/// Checks a manifest as the API server does, and then as the operator does.
+fn admit(file: &Path) -> ValidatedCluster {
+    let (crd, mut object, file) = (crd_schema(), read_yaml(file), file.display());
+    object["metadata"]["namespace"] = json!("shop");
+    object["metadata"]["uid"] = json!("6f1e0c52-7d3b-4a89-9c41-2b5e8d7a0f13");
+    let unknown = schema::unknown_fields(&crd, &mut object, false);
+    assert!(unknown.is_empty(), "{file} has unknown fields: {unknown:?}");
+    schema::set_defaults(&crd, &mut object);
+    let errors = schema::validate(&crd, &object, "");
+    assert!(errors.is_empty(), "{file}: {errors:?}");
+    let defaults = Defaults {
+        node_repository: "holdfast/node".into(),
+        node_tag: "recorded".into(),
+        operator_namespace: Some("holdfast-system".into()),
+        has_dns: true,
+    };
+    let object: RedisCluster = serde_json::from_value(object).unwrap();
+    validate(&object, &defaults).unwrap_or_else(|errors| panic!("{file}: {errors:?}"))
+}
+
+/// The StatefulSet's spec: the pod template with its revision hash, and the immutable fields.
+fn rendered(cluster: &ValidatedCluster) -> String {
+    let set = stateful_set(cluster, cluster.new_cluster_id, 0, cluster.replicas_per_shard + 1);
+    serde_norway::to_string(&set.manifest["spec"]).unwrap()
+}
+
+fn find_unused(schema: &Value, values: &[&Value], path: &str, unused: &mut Vec<String>) {
+    let items: Vec<&Value> = values.iter().filter_map(|value| value.as_array()).flatten().collect();
+    if !items.is_empty() {
+        find_unused(&schema["items"], &items, path, unused);
+    }
+    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+        let given: Vec<&Value> = values.iter().filter_map(|value| value.get(name)).collect();
+        if given.is_empty() {
+            unused.push(format!("{path}.{name}"));
+        } else if !EMBEDDED.contains(&name.as_str()) {
+            find_unused(field, &given, &format!("{path}.{name}"), unused);
+        }
+    }
+}
+
+fn record(folder: &Path) {
+    copy(&in_repository("crds/samples"), &folder.join("manifests"));
+    copy(&in_repository("tests/compat/release/inputs/manifests"), &folder.join("manifests"));
+    let files = entries(&folder.join("manifests"));
+    for file in &files {
+        write(&folder.join("statefulsets").join(name(file)), &rendered(&admit(file)));
+    }
+    let objects: Vec<Value> = files.iter().map(|file| read_yaml(file)).collect();
+    let specs: Vec<&Value> = objects.iter().map(|object| &object["spec"]).collect();
+    let mut unused = Vec::new();
+    find_unused(&crd_schema()["properties"]["spec"], &specs, "spec", &mut unused);
+    assert!(unused.is_empty(), "add these fields to inputs/manifests: {unused:?}");
+}
+
+#[test]
+fn manifests_stay_valid_and_give_the_same_pods() {
+    if let Some(folder) = recording() {
+        record(&folder);
+    }
+    for release in releases() {
+        for file in entries(&release.join("manifests")) {
+            let fixture = release.join("statefulsets").join(name(&file));
+            let today = rendered(&admit(&file));
+            assert!(today == read(&fixture), "{} is now:\n{today}", fixture.display());
+        }
+    }
+}
+
+/// After an operator upgrade the old nodes keep running, and they read the new configuration.
+#[test]
+fn the_operator_configures_nodes_only_with_directives_that_they_know() {
+    for release in releases().iter().filter(|_| recording().is_none()) {
+        let known = read(&release.join("directives.txt"));
+        let known: Vec<&str> = known.lines().filter_map(|line| line.split(' ').next()).collect();
+        for file in entries(&release.join("manifests")) {
+            let cluster = admit(&file);
+            let text = configuration(&cluster, cluster.new_cluster_id);
+            let used = text.lines().filter_map(|line| line.split(' ').next());
+            let unknown = used.filter(|name| *name != "#" && !known.contains(name));
+            assert_no_breaks(
+                &file,
+                &unknown.map(|name| format!("new: {name}")).collect::<Vec<_>>(),
+            );
+        }
+    }
+}

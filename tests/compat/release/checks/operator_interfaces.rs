@@ -1,0 +1,85 @@
+//! The operator's metrics, HTTP routes, condition types, and reasons of conditions and events.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use holdfast::api::conditions::ConditionType;
+use holdfast::metrics::{ClusterLabels, ConditionLabels, EffectLabels, Metrics, http};
+
+use crate::fixtures::{
+    Surface, assert_each, assert_kept, entries, in_repository, metrics, name, read, recording,
+};
+use crate::node::http_get;
+
+/// A family is exposed only when it has a series.
+fn filled_metrics() -> Metrics {
+    let metrics = Metrics::default();
+    let (namespace, name) = ("shop".to_owned(), "cache".to_owned());
+    let cluster = ClusterLabels { namespace: namespace.clone(), name: name.clone() };
+    metrics.reconciles.get_or_create(&cluster).inc();
+    metrics.reconcile_errors.get_or_create(&cluster).inc();
+    metrics.silent_nodes.get_or_create(&cluster).set(0);
+    metrics.slots_assigned.get_or_create(&cluster).set(0);
+    metrics.slots_lost.get_or_create(&cluster).inc();
+    metrics.certificate_expiry.get_or_create(&cluster).set(0.0);
+    metrics.last_success.get_or_create(&cluster).set(0.0);
+    let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };
+    metrics.effects.get_or_create(&effect).inc();
+    let condition = ConditionLabels { namespace, name, condition: "Ready".into() };
+    metrics.conditions.get_or_create(&condition).set(1);
+    metrics
+}
+
+#[test]
+fn metrics_and_routes_are_kept() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let listener = runtime.block_on(http::listen(([127, 0, 0, 1], 0).into())).unwrap();
+    let address = listener.local_addr().unwrap();
+    runtime.spawn(http::serve(listener, Arc::new(filled_metrics())));
+    let mut today = metrics(&http_get(address, "/metrics").1);
+    for route in ["/metrics", "/livez", "/readyz"] {
+        today.insert(format!("GET {route} {}", http_get(address, route).0));
+    }
+    assert_kept("operator-http.txt", &today);
+}
+
+#[test]
+fn condition_types_keep_their_names_and_polarity() {
+    let fact = |kind: &ConditionType| {
+        format!("{} is good when {}", kind.as_str(), kind.is_good_when_true())
+    };
+    assert_kept("conditions.txt", &ConditionType::ALL.iter().map(fact).collect());
+}
+
+/// The one-word capitalised string literals of the code below `path`, without its tests.
+fn literals(path: &Path) -> Surface {
+    if path.is_dir() && name(path) != "tests" {
+        return entries(path).iter().flat_map(|entry| literals(entry)).collect();
+    }
+    if path.extension().is_none_or(|extension| extension != "rs") || name(path) == "tests.rs" {
+        return Surface::new();
+    }
+    let is_reason = |word: &&str| {
+        word.starts_with(char::is_uppercase) && word.chars().all(char::is_alphanumeric)
+    };
+    let text = read(path);
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    code.split('"').filter(is_reason).map(str::to_owned).collect()
+}
+
+/// Reasons are string literals with no table, so this looks for them in the source. The planner's
+/// scenarios test when each one is reported.
+#[test]
+fn reasons_of_conditions_and_events_are_kept() {
+    let today = literals(&in_repository("src"));
+    let mut reasons = Surface::new();
+    if recording().is_some() {
+        reasons = literals(&in_repository("src/report"));
+        let pages = ["docs/conditions.md", "docs/reference/conditions.md"].map(in_repository);
+        let page = read(pages.iter().find(|page| page.exists()).unwrap());
+        let words = page.split(|letter: char| !letter.is_alphanumeric());
+        reasons.extend(words.filter(|word| today.contains(*word)).map(str::to_owned));
+        reasons.retain(|word| !["Type", "Reason", "Secret"].contains(&word.as_str()));
+    }
+    assert_each("reasons.txt", &reasons, |reason| today.contains(reason));
+}
