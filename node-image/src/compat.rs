@@ -10,13 +10,13 @@ pub(crate) mod root {
     pub use crate::cli::{check, start};
     pub use crate::config::{logging, open_files};
     pub use crate::engine::clients::{
-        blocked, memory as client_memory, monitor, output, pause, pubsub, tracking, watch,
+        blocked, memory as client_memory, monitor, output, pubsub, tracking, watch,
     };
     pub use crate::engine::dispatch::{backpressure as waiting, keys};
     pub use crate::engine::keyspace::{defrag, eviction, memory, notify};
     pub use crate::engine::scripting::functions;
-    pub use crate::engine::stats::{command_log, command_stats as observed, slot_stats};
-    pub use crate::engine::{clients, core, oom_score, shutdown};
+    pub use crate::engine::stats::{command_log, slot_stats};
+    pub use crate::engine::{clients, core, oom_score};
     pub use crate::messages::shared;
     pub use crate::net::{resolver, transport};
     pub mod acl {
@@ -35,8 +35,11 @@ pub(crate) mod root {
     }
     pub mod aof {
         pub use crate::disk::{aof_files as set, batch_writer as scribe, load};
-        pub use crate::engine::persistence::data_marker as mark;
         pub use crate::engine::persistence::*;
+        pub mod mark {
+            pub use crate::engine::persistence::data_marker::DataMarker as Mark;
+            pub use crate::engine::persistence::data_marker::*;
+        }
     }
     pub mod bus {
         pub use crate::cluster_bus::*;
@@ -72,7 +75,7 @@ pub(crate) mod root {
         }
     }
     pub mod leave {
-        pub use crate::engine::dispatch::write_lease::*;
+        pub use crate::engine::dispatch::write_lease::LeaseState as Waiting;
         pub use crate::messages::shared::lease::WriteLease as Leave;
     }
     pub mod migration {
@@ -82,14 +85,42 @@ pub(crate) mod root {
         };
         pub use crate::net::restore::PackedKey as Packed;
     }
+    pub mod observed {
+        pub use crate::engine::stats::command_stats::CommandStats as Observed;
+        pub use crate::engine::stats::command_stats::*;
+    }
+    pub mod pause {
+        pub use crate::engine::clients::pause::PauseMode as Stops;
+        pub use crate::engine::clients::pause::*;
+    }
     pub mod replication {
+        pub use crate::engine::replication::unapplied as rest;
         pub use crate::engine::replication::*;
-        pub use crate::engine::replication::{local_writes as own_keys, unapplied as rest};
+        pub mod failover {
+            pub use crate::engine::replication::failover::FailoverRequest as Order;
+            pub use crate::engine::replication::failover::*;
+        }
+        pub mod link {
+            pub use crate::engine::replication::link::PrimaryLink as Following;
+            pub use crate::engine::replication::link::*;
+        }
+        pub mod own_keys {
+            pub use crate::engine::replication::local_writes::LocalWrites as OwnKeys;
+            pub use crate::engine::replication::local_writes::*;
+        }
+        pub mod wait {
+            pub use crate::engine::replication::wait::WaitTarget as Wanted;
+            pub use crate::engine::replication::wait::*;
+        }
     }
     pub mod scripts {
         pub use crate::engine::scripting::*;
         pub use crate::lua::shebang::ScriptFlags;
         pub use crate::lua::{registration, runtime as engine, shebang};
+    }
+    pub mod shutdown {
+        pub use crate::engine::shutdown::ShutdownOptions as How;
+        pub use crate::engine::shutdown::*;
     }
     pub mod tls {
         pub use crate::cli::start::certificates::start;
@@ -103,9 +134,12 @@ pub(crate) mod cli {
 }
 
 pub(crate) mod commands {
-    pub use crate::config::renamed;
     pub use crate::engine::dispatch::spec;
     pub use crate::messages::cluster_reply;
+    pub mod renamed {
+        pub use crate::config::renamed::DisabledCommand as NoMeaning;
+        pub use crate::config::renamed::*;
+    }
 }
 
 pub(crate) mod commands_client {
@@ -128,14 +162,23 @@ pub(crate) mod config_file {
 
 pub(crate) mod disk {
     pub use crate::base::durable;
-    pub use crate::disk::{nodes_conf as keeper, snapshot_format as form};
+    pub use crate::disk::snapshot_format as form;
     pub use crate::engine::persistence::disk_events::on_message;
     pub use crate::engine::persistence::snapshot;
     pub use crate::messages::disk::FromDisk;
+    pub mod keeper {
+        pub use crate::disk::nodes_conf::ToNodesConf as ToKeeper;
+        pub use crate::disk::nodes_conf::*;
+    }
 }
 
 pub(crate) mod disk_encoder {
+    pub use crate::disk::encoder::KeyDelay as Pace;
     pub use crate::messages::disk::SnapshotEntry as Entry;
+}
+
+pub(crate) mod disk_lock {
+    pub use crate::disk::lock::LockError as TakenError;
 }
 
 pub(crate) mod disk_log_reader {

@@ -24,9 +24,9 @@ pub fn render(facts: Facts) -> Result<String, fmt::Error> {
 }
 
 /// One name at a time on its way into the text.
-struct Sheet<'a>(DescriptorEncoder<'a>);
+struct MetricsText<'a>(DescriptorEncoder<'a>);
 
-impl Sheet<'_> {
+impl MetricsText<'_> {
     /// A number that only grows; `_total` is added to the name by the encoder.
     fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let metric = ConstCounter::new(value);
@@ -64,7 +64,7 @@ fn metric_type(metric: &impl EncodeMetric) -> prometheus_client::metrics::Metric
 
 impl Collector for Facts {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut sheet = Sheet(encoder);
+        let mut sheet = MetricsText(encoder);
         self.server(&mut sheet)?;
         self.traffic(&mut sheet)?;
         self.keyspace(&mut sheet)?;
@@ -75,7 +75,7 @@ impl Collector for Facts {
 }
 
 impl Facts {
-    fn server(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+    fn server(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         sheet.gauge("redis_up", "The node answers", 1)?;
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let role = if self.is_replica() { "slave" } else { "master" }.to_owned();
@@ -94,7 +94,7 @@ impl Facts {
         sheet.gauge("holdfast_ready", "The node is ready, as /readyz says", u64::from(ready))
     }
 
-    fn traffic(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+    fn traffic(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         sheet.gauge("redis_connected_clients", "Clients", self.clients)?;
         sheet.gauge("redis_blocked_clients", "Clients that wait", self.clients_blocked)?;
         sheet.counter("redis_connections_received", "Accepted", self.connections_accepted)?;
@@ -108,7 +108,7 @@ impl Facts {
         sheet.counter("redis_net_output_bytes", "Bytes written to clients", self.net_out_bytes)
     }
 
-    fn keyspace(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+    fn keyspace(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         let db = || [("db", "db0".to_owned())];
         sheet.labelled("redis_db_keys", "Keys", [(db(), self.keys)])?;
         sheet.counter("redis_keyspace_hits", "Lookups that found", self.hits)?;
@@ -117,7 +117,7 @@ impl Facts {
         sheet.counter("redis_evicted_keys", "Keys evicted for memory", self.evicted)
     }
 
-    fn disk(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+    fn disk(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         sheet.gauge(
             "holdfast_disk_fault",
             "1 while the append-only file, a snapshot or nodes.conf cannot be written",
@@ -146,7 +146,7 @@ impl Facts {
         )
     }
 
-    fn replication(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+    fn replication(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         sheet.gauge("redis_master_repl_offset", "Offset of the effect log", self.offset)?;
         sheet.gauge("redis_connected_slaves", "Replicas with a link", self.replicas)?;
         if self.is_replica() {
@@ -156,7 +156,7 @@ impl Facts {
         Ok(())
     }
 
-    fn cluster(&self, sheet: &mut Sheet<'_>) -> fmt::Result {
+    fn cluster(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         let ok = u64::from(self.health.cluster_ok);
         sheet.gauge("redis_cluster_state", "1 is ok, 0 is fail", ok)?;
         let own = u64::from(self.health.slots_owned);

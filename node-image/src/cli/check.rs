@@ -38,12 +38,12 @@ enum CheckError {
 
 /// What the words with `--` ask for.
 #[derive(Debug, Clone, Copy, Default)]
-struct Wish {
+struct Options {
     fixes: bool,
     before: Option<u64>,
 }
 
-impl Wish {
+impl Options {
     fn parse(options: &[&String]) -> Option<Self> {
         let mut wish = Self::default();
         for option in options {
@@ -77,7 +77,7 @@ pub fn run(args: &[String]) -> Option<ExitCode> {
     };
     let (options, files): (Vec<&String>, Vec<&String>) =
         rest.iter().partition(|word| word.starts_with("--"));
-    let result = match (Wish::parse(&options), &files[..]) {
+    let result = match (Options::parse(&options), &files[..]) {
         (Some(wish), [file]) => check(Path::new(file), wish),
         _ => Err(CheckError::Usage),
     };
@@ -109,7 +109,7 @@ fn cut(path: &Path, offset: u64) -> Result<(), CheckError> {
     file.set_len(offset).and_then(|()| file.sync_all()).map_err(at(path))
 }
 
-fn check_aof(path: &Path, wish: Wish) -> Result<(String, bool), CheckError> {
+fn check_aof(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     let mut files = vec![path.to_owned()];
     let mut backup = None;
     let is_manifest = path.extension().is_some_and(|extension| extension == "manifest");
@@ -204,7 +204,7 @@ fn salvage(path: &Path, writer: &mut Writer, sink: &mut dyn Write) -> io::Result
     }
 }
 
-fn check_rdb(path: &Path, wish: Wish) -> Result<(String, bool), CheckError> {
+fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     if wish.before.is_some() {
         return Err(CheckError::Usage);
     }

@@ -57,7 +57,7 @@ enum StartError {
     #[error("{0}")]
     Users(#[from] acl::FileError),
     #[error("{0}")]
-    Taken(#[from] disk::lock::TakenError),
+    Taken(#[from] disk::lock::LockError),
     #[error("{0}")]
     Other(String),
 }

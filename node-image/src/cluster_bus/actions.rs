@@ -5,7 +5,7 @@
 use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Ready, RoleChange};
 
 use super::event_loop::Bus;
-use crate::disk::nodes_conf::ToKeeper;
+use crate::disk::nodes_conf::ToNodesConf;
 use crate::messages::ToCore;
 use crate::messages::bus::FromBus;
 
@@ -119,7 +119,7 @@ impl Bus {
     }
 
     pub(super) fn write_down(&self, persist: Persist) {
-        self.to_keeper.send(ToKeeper::Keep(persist));
+        self.to_keeper.send(ToNodesConf::Keep(persist));
     }
 
     pub(super) fn tell_core(&self, message: FromBus) {

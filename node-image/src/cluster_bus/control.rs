@@ -22,8 +22,8 @@ use mio::{Interest, Registry, Token};
 
 use crate::config::file::read_secret;
 use crate::messages::WriteReply;
-use crate::net::buffered::{Left, Stream};
-use request::{Order, Said};
+use crate::net::buffered::{ReadStatus, Stream};
+use request::{ControlCommand, ControlRequest};
 
 /// Bytes of answers that the operator may leave unread.
 const UNREAD_MAX: usize = 64 * 1024 * 1024;
@@ -63,7 +63,7 @@ struct Connection {
 }
 
 /// All connections, and the highest token seen on any.
-pub(crate) struct Controls {
+pub(crate) struct ControlConnections {
     connections: BTreeMap<u64, Connection>,
     by_token: HashMap<Token, u64>,
     next: u64,
@@ -74,7 +74,7 @@ pub(crate) struct Controls {
     durable_fence: u64,
 }
 
-impl Controls {
+impl ControlConnections {
     /// `password_file` is read again when a password is wrong, so that it can be changed while
     /// the node runs.
     pub(crate) fn new(password_file: PathBuf, fence: u64) -> std::io::Result<Self> {
@@ -203,7 +203,7 @@ impl Controls {
                 self.close(number);
                 return None;
             }
-            if matches!(left, Ok(Left::Nothing)) {
+            if matches!(left, Ok(ReadStatus::Nothing)) {
                 return Some(number);
             }
         }
@@ -211,7 +211,7 @@ impl Controls {
 
     /// The next order of a connection that is not busy. AUTH, FENCE and what is refused are
     /// answered on the way.
-    pub(crate) fn next_order(&mut self, number: u64) -> Option<Order> {
+    pub(crate) fn next_order(&mut self, number: u64) -> Option<ControlCommand> {
         loop {
             let connection = self.connections.get_mut(&number)?;
             if connection.busy || connection.ending {
@@ -233,7 +233,7 @@ impl Controls {
                 Ok(Some(order)) => {
                     let connection = self.connections.get_mut(&number)?;
                     connection.busy = true;
-                    if let Order::Fence(token) = order {
+                    if let ControlCommand::Fence(token) = order {
                         connection.fencing = Some(token);
                     }
                     return Some(order);
@@ -245,16 +245,20 @@ impl Controls {
     }
 
     /// `Ok(None)`: done here, answer OK.
-    fn understand(&mut self, number: u64, words: &[&[u8]]) -> Result<Option<Order>, String> {
+    fn understand(
+        &mut self,
+        number: u64,
+        words: &[&[u8]],
+    ) -> Result<Option<ControlCommand>, String> {
         let said = request::parse(words)?;
         let authenticated = self.connections.get(&number).is_some_and(|c| c.authenticated);
-        if !authenticated && !matches!(said, Said::Auth { .. }) {
+        if !authenticated && !matches!(said, ControlRequest::Auth { .. }) {
             return Err("NOAUTH Authentication required.".to_owned());
         }
         match said {
-            Said::Auth { user, password } => self.authenticate(number, user, password),
-            Said::Fence(token) => self.take_fence(number, token),
-            Said::Order(order) => {
+            ControlRequest::Auth { user, password } => self.authenticate(number, user, password),
+            ControlRequest::Fence(token) => self.take_fence(number, token),
+            ControlRequest::Order(order) => {
                 let fence = self.connections.get(&number).map_or(0, |c| c.fence);
                 if order.changes_something() && fence < self.fence {
                     return Err(self.fenced());
@@ -269,7 +273,7 @@ impl Controls {
         number: u64,
         user: &[u8],
         password: &[u8],
-    ) -> Result<Option<Order>, String> {
+    ) -> Result<Option<ControlCommand>, String> {
         let mut right = same(password, self.password.as_bytes());
         if !right && !self.password_file.as_os_str().is_empty() {
             // The secret may have been changed under us; the mounted file is in memory.
@@ -287,7 +291,7 @@ impl Controls {
         Ok(None)
     }
 
-    fn take_fence(&mut self, number: u64, token: u64) -> Result<Option<Order>, String> {
+    fn take_fence(&mut self, number: u64, token: u64) -> Result<Option<ControlCommand>, String> {
         if token < self.fence {
             return Err(self.fenced());
         }
@@ -296,7 +300,7 @@ impl Controls {
         if let Some(connection) = self.connections.get_mut(&number) {
             connection.fence = token;
         }
-        Ok((token > self.durable_fence).then_some(Order::Fence(token)))
+        Ok((token > self.durable_fence).then_some(ControlCommand::Fence(token)))
     }
 
     /// The disk thread has written a token, or could not: answers those who wait for it, and gives

@@ -6,7 +6,7 @@ use holdfast_cluster::Event;
 use holdfast_wire::resp::ReplyBuf;
 use mio::Token;
 
-use super::control::request::Order;
+use super::control::request::ControlCommand;
 use super::event_loop::Bus;
 use crate::disk::ToDisk;
 use crate::messages::bus::{Asker, FromBus};
@@ -24,8 +24,10 @@ impl Bus {
         let Some(order) = self.controls.next_order(connection) else { return };
         let asker = Asker::Control(connection);
         match order {
-            Order::Ping => self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG")))),
-            Order::State => {
+            ControlCommand::Ping => {
+                self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))))
+            }
+            ControlCommand::State => {
                 let state = self.state();
                 let text = serde_json::to_vec(&state)
                     .map_err(|error| format!("ERR failed to write the state as JSON: {error}"));
@@ -35,20 +37,20 @@ impl Bus {
                 });
                 self.reply(asker, reply);
             }
-            Order::Fence(token) => self.to_disk.send(ToDisk::Fence { token }),
-            Order::Dead { node, boot_id, config_epoch } => {
+            ControlCommand::Fence(token) => self.to_disk.send(ToDisk::Fence { token }),
+            ControlCommand::Dead { node, boot_id, config_epoch } => {
                 let token = self.note(asker);
                 self.events.push_back(Event::Dead { token, node, boot_id, config_epoch });
             }
-            Order::External { address, port } => {
+            ControlCommand::External { address, port } => {
                 self.tell_core(FromBus::External { address, port, connection });
             }
-            Order::Cluster(command) => self.command_without_facts(asker, command),
-            Order::MoveKeys { target, slots } => {
+            ControlCommand::Cluster(command) => self.command_without_facts(asker, command),
+            ControlCommand::MoveKeys { target, slots } => {
                 let started = self.jobs.move_keys(slots, target);
                 self.reply(asker, started.map(|()| Box::new(ReplyBuf::ok) as _));
             }
-            Order::Migration(order) => self.order_migration(asker, order),
+            ControlCommand::Migration(order) => self.order_migration(asker, order),
         }
     }
 }

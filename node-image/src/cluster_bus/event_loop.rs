@@ -12,15 +12,15 @@ use holdfast_cluster::{Answer, Event, Millis, Node, Published, Ticket};
 use mio::net::TcpListener;
 use mio::{Poll, Token};
 
-use super::control::Controls;
+use super::control::ControlConnections;
 use super::links::{FIRST_TOKEN, Links};
 use super::migration::jobs::Jobs;
-use super::persist::Record;
-use super::queries::Question;
+use super::persist::PersistState;
+use super::queries::PendingQuery;
 use crate::disk::ToDisk;
-use crate::disk::nodes_conf::ToKeeper;
+use crate::disk::nodes_conf::ToNodesConf;
 use crate::messages::bus::{Asker, FromBus, ToBus};
-use crate::messages::pubsub::Bags;
+use crate::messages::pubsub::Batches;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, cluster_reply};
 use crate::net::resolver::Resolver;
@@ -44,20 +44,20 @@ const SWEEP_EVERY_MS: u64 = 1000;
 pub(super) struct Bus {
     pub(super) node: Node,
     pub(super) links: Links,
-    pub(super) controls: Controls,
+    pub(super) controls: ControlConnections,
     pub(super) jobs: Jobs,
-    pub(super) record: Record,
+    pub(super) record: PersistState,
     pub(super) resolver: Resolver,
     pub(super) shared: Arc<Shared>,
     pub(super) to_core: Outbox<ToCore>,
     pub(super) to_disk: Outbox<ToDisk>,
-    pub(super) to_keeper: Outbox<ToKeeper>,
+    pub(super) to_keeper: Outbox<ToNodesConf>,
     pub(super) events: VecDeque<Event>,
-    pub(super) published: Bags,
+    pub(super) published: Batches,
     /// Who waits for the answer of which question.
     pub(super) askers: BTreeMap<u64, Asker>,
     /// Commands of the control port that wait for facts of the core.
-    pub(super) questions: BTreeMap<u64, Question>,
+    pub(super) questions: BTreeMap<u64, PendingQuery>,
     /// Connections of the control port that may have another order.
     pub(super) to_read: Vec<u64>,
     /// Answers that wait for the disk.
@@ -190,7 +190,7 @@ impl Bus {
                 }
             }
             ToBus::Sleep(duration) => std::thread::sleep(duration),
-            ToBus::RestDisk(duration) => self.to_keeper.send(ToKeeper::Rest(duration)),
+            ToBus::RestDisk(duration) => self.to_keeper.send(ToNodesConf::Rest(duration)),
             ToBus::DropPackets(kind) => self.links.drop_packets(kind),
             ToBus::KeysCounted { question, facts } => self.keys_counted(question, facts),
             ToBus::ExternalSet { connection, result } => {

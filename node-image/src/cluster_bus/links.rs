@@ -19,7 +19,7 @@ use mio::{Interest, Registry, Token};
 
 use crate::config::Name;
 use crate::messages::shared::Shared;
-use crate::net::buffered::{Gone, Left, Stream};
+use crate::net::buffered::{Disconnect, ReadStatus, Stream};
 use crate::net::tls::{Contexts, server_name};
 use crate::net::transport::{Socket, connect_from};
 
@@ -220,7 +220,7 @@ impl Links {
         }
     }
 
-    fn lose(&mut self, id: LinkId, gone: &Gone, events: &mut VecDeque<Event>) {
+    fn lose(&mut self, id: LinkId, gone: &Disconnect, events: &mut VecDeque<Event>) {
         let Some(connecting) = self.links.get(&id).map(|link| link.connecting) else { return };
         self.close(id);
         events.push_back(if connecting {
@@ -291,7 +291,7 @@ impl Links {
         }
     }
 
-    fn write(&mut self, id: LinkId, queued: Result<(), Gone>, events: &mut VecDeque<Event>) {
+    fn write(&mut self, id: LinkId, queued: Result<(), Disconnect>, events: &mut VecDeque<Event>) {
         let Some(link) = self.links.get_mut(&id) else { return };
         let sent = match queued {
             Ok(()) if link.connecting => Ok(()),
@@ -389,7 +389,7 @@ impl Links {
             return;
         }
         match left {
-            Ok(Left::Nothing) if cut.sane => {}
+            Ok(ReadStatus::Nothing) if cut.sane => {}
             Ok(_) => self.unfinished.push(id),
             Err(gone) => self.lose(id, &gone, events),
         }

@@ -15,14 +15,14 @@ const RETRY_MS: u64 = 500;
 
 /// What is written, what waits, what is durable.
 #[derive(Debug, Default)]
-pub(super) struct Record {
+pub(super) struct PersistState {
     writing: Option<Persist>,
     next: Option<Persist>,
     retry_at_ms: Option<u64>,
     durable: Ticket,
 }
 
-impl Record {
+impl PersistState {
     /// Wishes a text to be durable; gives it back when it is to be written at once.
     pub(super) fn wish(&mut self, persist: Persist) -> Option<Persist> {
         let whole = persist.whole || self.next.take().is_some_and(|next| next.whole);
@@ -67,7 +67,7 @@ impl Record {
         self.begin()
     }
 
-    /// When [`Record::due`] has something.
+    /// When [`PersistState::due`] has something.
     pub(super) fn due_ms(&self) -> Option<u64> {
         self.retry_at_ms
     }
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn of_the_texts_that_wait_only_the_newest_is_written() {
-        let mut record = Record::default();
+        let mut record = PersistState::default();
         assert_eq!(record.wish(persist(1)), Some(persist(1)));
         assert_eq!(record.wish(persist(2)), None);
         assert_eq!(record.wish(persist(3)), None);
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn whoever_asked_for_the_file_itself_gets_it_with_a_later_text() {
-        let mut record = Record::default();
+        let mut record = PersistState::default();
         record.wish(persist(1));
         record.wish(Persist { whole: true, ..persist(2) });
         record.wish(persist(3));
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_text_that_could_not_be_written_is_tried_again_after_a_pause() {
-        let mut record = Record::default();
+        let mut record = PersistState::default();
         record.wish(persist(1));
         assert_eq!(record.failed(Ticket(1), 1000), None);
         assert_eq!(record.due(1499), None);

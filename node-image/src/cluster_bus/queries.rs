@@ -14,7 +14,7 @@ use crate::messages::shared::resharding;
 use crate::messages::{ToCore, WriteReply, cluster_reply, migration};
 
 /// A command of the control port that waits until the core has counted keys.
-pub(super) struct Question {
+pub(super) struct PendingQuery {
     asker: Asker,
     command: ClusterCommand,
 }
@@ -55,12 +55,12 @@ impl Bus {
             return self.command(asker, command, CommandFacts { keys, ..CommandFacts::default() });
         }
         let question = self.next_token();
-        self.questions.insert(question, Question { asker, command });
+        self.questions.insert(question, PendingQuery { asker, command });
         self.tell_core(FromBus::CountKeys { question, slots });
     }
 
     pub(super) fn keys_counted(&mut self, question: u64, facts: CommandFacts) {
-        if let Some(Question { asker, command }) = self.questions.remove(&question) {
+        if let Some(PendingQuery { asker, command }) = self.questions.remove(&question) {
             self.command(asker, command, facts);
         }
     }

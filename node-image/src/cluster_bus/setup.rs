@@ -13,13 +13,13 @@ use holdfast_cluster::{Config as ClusterConfig, EndpointType, Millis, Node, Port
 use mio::net::TcpListener;
 use mio::{Interest, Poll, Token};
 
-use super::control::Controls;
+use super::control::ControlConnections;
 use super::event_loop::{Bus, LISTENERS, WAKE};
 use super::links::Links;
 use super::migration::jobs::Jobs;
-use super::persist::Record;
+use super::persist::PersistState;
 use crate::config::{Config, Name};
-use crate::disk::nodes_conf::ToKeeper;
+use crate::disk::nodes_conf::ToNodesConf;
 use crate::disk::{ToDisk, fence_path};
 use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
@@ -108,7 +108,7 @@ pub fn start(
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,
     to_disk: Outbox<ToDisk>,
-    to_keeper: Outbox<ToKeeper>,
+    to_keeper: Outbox<ToNodesConf>,
 ) -> Result<(), StartError> {
     if !shared.config.load().cluster_enabled() {
         return Ok(());
@@ -125,7 +125,7 @@ fn build(
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,
     to_disk: Outbox<ToDisk>,
-    to_keeper: Outbox<ToKeeper>,
+    to_keeper: Outbox<ToNodesConf>,
 ) -> Result<Bus, StartError> {
     let config = shared.config.load_full();
     let node = restore_node(shared, &config)?;
@@ -138,7 +138,7 @@ fn build(
     }
     let registry = parts.poll.registry().try_clone().map_err(system("share a poll"))?;
     let password_file = config.text(Name::ControlPasswordFile).into();
-    let controls = Controls::new(password_file, read_fence(&config)?)
+    let controls = ControlConnections::new(password_file, read_fence(&config)?)
         .map_err(system("read control-password-file"))?;
     let resolved = parts.outbox.clone();
     let prefer_ipv6 = announce_ip(&config).is_some_and(|ip| ip.is_ipv6());
@@ -152,14 +152,14 @@ fn build(
         links: Links::new(registry, source_address(&config), Arc::clone(shared)),
         controls,
         jobs,
-        record: Record::default(),
+        record: PersistState::default(),
         resolver: resolver.map_err(system("start a thread"))?,
         shared: Arc::clone(shared),
         to_core,
         to_disk,
         to_keeper,
         events: [holdfast_cluster::Event::Tick].into(),
-        published: pubsub::Bags::default(),
+        published: pubsub::Batches::default(),
         askers: std::collections::BTreeMap::new(),
         questions: std::collections::BTreeMap::new(),
         to_read: Vec::new(),

@@ -9,7 +9,7 @@ pub(crate) mod tracking;
 use holdfast_store::number::parse_i64;
 
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::engine::clients::pause::Stops;
+use crate::engine::clients::pause::PauseMode;
 use crate::engine::clients::{Client, ReplyMode};
 use crate::engine::dispatch;
 use crate::engine::replication::wait;
@@ -380,9 +380,9 @@ fn reply_mode(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
 
 fn pause(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let stops = match args.get(3).map(|word| word.to_ascii_lowercase()) {
-        None => Stops::All,
-        Some(word) if word == b"all" => Stops::All,
-        Some(word) if word == b"write" => Stops::Writes,
+        None => PauseMode::All,
+        Some(word) if word == b"all" => PauseMode::All,
+        Some(word) if word == b"write" => PauseMode::Writes,
         Some(_) => {
             return Err(CommandError::new("ERR CLIENT PAUSE mode must be WRITE or ALL"));
         }

@@ -10,7 +10,7 @@ use holdfast_store::hyperloglog::{self as hll, Corrupt, REGISTERS};
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
 use crate::engine::dispatch::spec::KeyUse;
-use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::access::{DONE, HandlerResult};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::persistence;
 
@@ -121,7 +121,7 @@ fn sparse_bytes_max(ctx: &Ctx<'_>) -> usize {
 }
 
 /// `PFADD key [element ...]`
-fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, elements) = (args[1], args.get(2..).unwrap_or_default());
     let limit = sparse_bytes_max(ctx);
     let created = create(ctx, key)?;
@@ -143,7 +143,7 @@ fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `PFCOUNT key [key ...]`
-fn pfcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+fn pfcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let count = match args {
         [_, key] => count_one(ctx, key)?,
         _ => {
@@ -186,7 +186,7 @@ fn count_one(ctx: &mut Ctx<'_>, key: &[u8]) -> Result<u64, CommandError> {
 }
 
 /// `PFMERGE target [key ...]`: the target's own elements stay.
-fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let target = args[1];
     let limit = sparse_bytes_max(ctx);
     let mut registers = [0; REGISTERS];
@@ -210,7 +210,7 @@ fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `PFDEBUG GETREG | DECODE | ENCODING | TODENSE key`
-fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (word, key) = (args[1], args[2]);
     let Some(sparse) = read(ctx, key, hll::is_sparse)? else {
         return Err(CommandError::new("ERR The specified key does not exist"));
@@ -253,7 +253,7 @@ fn make_dense(ctx: &mut Ctx<'_>, key: &[u8], sparse: bool) -> Result<(), Command
 
 /// `PFSELFTEST`: both forms, filled alike, must hold the same registers and estimate within six
 /// standard errors (0.81 % each) of the truth.
-fn pfselftest(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Ended {
+fn pfselftest(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
     const ELEMENTS: u64 = 100_000;
     const ERROR_MAX: f64 = 6.0 * 0.0081;
     let failed = |why: String| CommandError::text(format!("ERR TESTFAILED {why}"));

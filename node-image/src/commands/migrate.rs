@@ -10,7 +10,8 @@ use holdfast_wire::slot::key_slot;
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Outcome};
 use crate::engine::dispatch::spec::{Begin, Find};
-use crate::engine::migration::{Freight, take_named};
+use crate::engine::migration::key_mover::MigrateRequest;
+use crate::engine::migration::take_named;
 use crate::messages::shared::{self, resharding};
 use crate::net::peer::Credentials;
 
@@ -81,7 +82,7 @@ fn migrate(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         resharding::note_manual_command(&ctx.core.shared);
     }
     let token = ctx.promise();
-    let freight = Freight {
+    let freight = MigrateRequest {
         lock: batch.lock,
         keys: batch.keys,
         target: (String::from_utf8_lossy(host).into_owned(), port?, options.credentials),

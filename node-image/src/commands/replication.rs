@@ -290,8 +290,8 @@ fn failover_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comman
     Ok(Outcome::Done)
 }
 
-fn read_failover(args: &[&[u8]]) -> Result<failover::Order, CommandError> {
-    let mut order = failover::Order { target: None, timeout_ms: None, force: false };
+fn read_failover(args: &[&[u8]]) -> Result<failover::FailoverRequest, CommandError> {
+    let mut order = failover::FailoverRequest { target: None, timeout_ms: None, force: false };
     let mut words = args.iter().skip(1);
     while let Some(word) = words.next() {
         if is_word(word, "TO") && order.target.is_none() {

@@ -13,7 +13,7 @@ use crate::base::clock::unix_us;
 use crate::config::Name;
 use crate::engine::migration;
 use crate::engine::persistence::save;
-use crate::engine::shutdown::{self, How, Snapshot};
+use crate::engine::shutdown::{self, ShutdownOptions, Snapshot};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const ADMIN: Flags = Flags::ADMIN.and(Flags::LOADING).and(Flags::STALE);
@@ -243,7 +243,8 @@ fn shutdown(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
         ctx.reply.ok();
         return Ok(Outcome::Done);
     }
-    let how = How::parse(args.get(1..).unwrap_or_default()).ok_or(CommandError::SYNTAX)?;
+    let how =
+        ShutdownOptions::parse(args.get(1..).unwrap_or_default()).ok_or(CommandError::SYNTAX)?;
     // Half a script is nothing to save.
     if how.snapshot != Snapshot::Skip
         && let Some(error) = ctx.core.scripts.busy_error()

@@ -8,8 +8,7 @@ use holdfast_wire::slot::key_slot;
 
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, Outcome};
 use crate::engine::acl;
-use crate::engine::clients::watch;
-use crate::engine::clients::{ClientId, Multi};
+use crate::engine::clients::{ClientId, Multi, watch};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, Call, keys};
 

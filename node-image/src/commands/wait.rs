@@ -7,7 +7,7 @@ use holdfast_store::number::parse_i64;
 use super::{Categories, Command, CommandError, Ctx, Flags, Outcome};
 use crate::config::Name;
 use crate::engine::dispatch::write_lease;
-use crate::engine::replication::wait::{self, Wanted};
+use crate::engine::replication::wait::{self, WaitTarget};
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
@@ -53,7 +53,7 @@ fn wait_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandErr
     let replicas = replicas.ok_or(CommandError::NOT_AN_INTEGER)?;
     let timeout_ms = timeout_ms(args.get(2))?;
     let replicas = usize::try_from(replicas).unwrap_or(0);
-    begin(ctx, Wanted::Received { replicas }, timeout_ms)
+    begin(ctx, WaitTarget::Received { replicas }, timeout_ms)
 }
 
 /// `HOLDFAST WAIT-REPLICA timeout`: like `WAIT 1 timeout`, for the members of this shard.
@@ -61,7 +61,7 @@ pub(super) fn wait_member(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, 
     if ctx.core.replication.is_replica() {
         return Err(CommandError::new("ERR this node is a replica: ask its primary"));
     }
-    begin(ctx, Wanted::Member, timeout_ms(args.get(2))?)
+    begin(ctx, WaitTarget::Member, timeout_ms(args.get(2))?)
 }
 
 /// `WAITAOF numlocal numreplicas timeout`
@@ -93,10 +93,10 @@ fn wait_aof(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
             "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
         ));
     }
-    begin(ctx, Wanted::Durable { local, replicas }, timeout_ms)
+    begin(ctx, WaitTarget::Durable { local, replicas }, timeout_ms)
 }
 
-fn begin(ctx: &mut Ctx<'_>, wanted: Wanted, timeout_ms: i64) -> Result<Outcome, CommandError> {
+fn begin(ctx: &mut Ctx<'_>, wanted: WaitTarget, timeout_ms: i64) -> Result<Outcome, CommandError> {
     let offset = ctx.core.log.end();
     let reached = wanted.reached(ctx.core, offset);
     if reached.is_enough || ctx.in_exec {

@@ -74,7 +74,8 @@ pub fn start(config: &Config) -> io::Result<Log> {
             registry.with(layer).try_init()
         }
         _ => {
-            let lines = Lines { pid: std::process::id(), is_replica: Arc::clone(&is_replica) };
+            let lines =
+                RedisFormat { pid: std::process::id(), is_replica: Arc::clone(&is_replica) };
             let layer = tracing_subscriber::fmt::layer().event_format(lines).with_writer(sink);
             registry.with(layer.with_ansi(false)).try_init()
         }
@@ -120,12 +121,12 @@ impl io::Write for LogFile {
     }
 }
 
-struct Lines {
+struct RedisFormat {
     pid: u32,
     is_replica: Arc<AtomicBool>,
 }
 
-impl<S, N> FormatEvent<S, N> for Lines
+impl<S, N> FormatEvent<S, N> for RedisFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,

@@ -72,19 +72,22 @@ impl Renamed {
 
     /// A request as if nothing were renamed; `None` when it is as it was, an error when its name
     /// means nothing.
-    pub fn translated<'a>(&self, args: &[&'a [u8]]) -> Result<Option<Vec<&'a [u8]>>, NoMeaning> {
+    pub fn translated<'a>(
+        &self,
+        args: &[&'a [u8]],
+    ) -> Result<Option<Vec<&'a [u8]>>, DisabledCommand> {
         let Some((word, rest)) = args.split_first() else { return Ok(None) };
         match self.meaning(word) {
             Meaning::Itself => Ok(None),
             Meaning::Of(name) => Ok(Some([&[name.as_bytes()], rest].concat())),
-            Meaning::Nothing => Err(NoMeaning),
+            Meaning::Nothing => Err(DisabledCommand),
         }
     }
 }
 
 /// The name of a request means nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NoMeaning;
+pub struct DisabledCommand;
 
 #[cfg(test)]
 mod tests {

@@ -28,7 +28,7 @@ pub struct Batch {
 
 /// What is written down and not handed over yet.
 #[derive(Debug, Default)]
-pub(crate) struct Scribe {
+pub(crate) struct BatchWriter {
     bytes: Vec<u8>,
     /// Offset of the log up to which `bytes` tell.
     at: u64,
@@ -42,10 +42,10 @@ pub(crate) struct Scribe {
     time_s: Option<i64>,
 }
 
-impl Scribe {
+impl BatchWriter {
     /// A file begins at this offset of the log.
     pub fn begin(&mut self, offset: u64) {
-        *self = Scribe { at: offset, ..Scribe::default() };
+        *self = BatchWriter { at: offset, ..BatchWriter::default() };
     }
 
     /// Writes an entry down. The file selects databases by itself where the log does not: a

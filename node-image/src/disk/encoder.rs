@@ -49,12 +49,12 @@ pub struct Head {
 }
 
 /// `rdb-key-save-delay`: tests make snapshots slow with it. A change counts for the next key.
-pub struct Pace(Arc<Shared>);
+pub struct KeyDelay(Arc<Shared>);
 
-impl Pace {
+impl KeyDelay {
     /// The pace that the newest configuration asks for.
     pub fn new(shared: Arc<Shared>) -> Self {
-        Pace(shared)
+        KeyDelay(shared)
     }
 
     /// Waits after a key, for as long as the directive says so.
@@ -93,7 +93,7 @@ pub enum Target {
     Core,
 }
 
-enum Order {
+enum Request {
     Batch { entries: Vec<SnapshotEntry>, rests: bool },
     Finish,
 }
@@ -101,7 +101,7 @@ enum Order {
 /// The core's end of an encoder. Dropping it gives the snapshot up.
 #[derive(Debug)]
 pub struct Encoder {
-    orders: Sender<Order>,
+    orders: Sender<Request>,
     leave: Sender<()>,
 }
 
@@ -112,7 +112,7 @@ impl Encoder {
         head: Head,
         target: Target,
         core: Outbox<ToCore>,
-        pace: Pace,
+        pace: KeyDelay,
         processors: Name,
     ) -> io::Result<Encoder> {
         let (orders, receiver) = channel();
@@ -132,12 +132,12 @@ impl Encoder {
     /// the processor to others for a while behind them.
     pub fn batch(&self, entries: Vec<SnapshotEntry>, rests: bool) {
         // An encoder that has ended has sent its error.
-        let _ = self.orders.send(Order::Batch { entries, rests });
+        let _ = self.orders.send(Request::Batch { entries, rests });
     }
 
     /// Says that there are no more; answered by [`FromDisk::SnapshotEnded`].
     pub fn finish(&self) {
-        let _ = self.orders.send(Order::Finish);
+        let _ = self.orders.send(Request::Finish);
     }
 
     /// There is room for more of a large value, after a piece that was only a part.
@@ -231,17 +231,17 @@ impl<'a> Sink<'a> {
 fn encode(
     mut sink: Sink<'_>,
     head: &Head,
-    orders: &Receiver<Order>,
-    pace: &Pace,
+    orders: &Receiver<Request>,
+    pace: &KeyDelay,
 ) -> io::Result<Option<u64>> {
     let mut output = Output::begin(head);
     let mut db = None;
     loop {
         // Half a snapshot goes with the end of the thread.
         let Ok(order) = orders.recv() else { return Ok(None) };
-        let is_last = matches!(order, Order::Finish);
-        let began = matches!(order, Order::Batch { rests: true, .. }).then(thread_time);
-        if let Order::Batch { entries, .. } = order {
+        let is_last = matches!(order, Request::Finish);
+        let began = matches!(order, Request::Batch { rests: true, .. }).then(thread_time);
+        if let Request::Batch { entries, .. } = order {
             for entry in entries {
                 if db != Some(entry.db) {
                     let sizes = head.sizes.get(entry.db as usize).copied().unwrap_or_default();

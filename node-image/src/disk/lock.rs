@@ -11,13 +11,16 @@ use std::path::PathBuf;
 use super::path_in_dir;
 use crate::config::{Config, Name};
 
+#[doc(hidden)]
+pub use crate::compat::disk_lock::*;
+
 /// Another process has the lock.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "failed to start over the data directory {directory}: another process runs as the node of its \
      {nodes_conf}; end that one first, or give this one a `dir` of its own"
 )]
-pub struct TakenError {
+pub struct LockError {
     directory: String,
     nodes_conf: String,
 }
@@ -27,7 +30,7 @@ pub struct TakenError {
 ///
 /// # Errors
 /// Another process has it.
-pub fn take(config: &Config) -> Result<Option<File>, TakenError> {
+pub fn take(config: &Config) -> Result<Option<File>, LockError> {
     if !config.cluster_enabled() {
         return Ok(None);
     }
@@ -40,7 +43,7 @@ pub fn take(config: &Config) -> Result<Option<File>, TakenError> {
     });
     match locked {
         Ok(file) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Err(TakenError {
+        Err(TryLockError::WouldBlock) => Err(LockError {
             directory: config.text(Name::Dir).to_owned(),
             nodes_conf: nodes_conf.to_owned(),
         }),

@@ -33,7 +33,7 @@ const FOLLOWS_AFTER: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_mins(1);
 
 /// What the thread is told.
-pub enum ToKeeper {
+pub enum ToNodesConf {
     /// Make this text durable; answered to the bus by `Persisted` or `PersistFailed`.
     Keep(Persist),
     /// Write nothing for so long: a slow disk, for tests (DEBUG MIGRATION-HOLD 4).
@@ -75,7 +75,7 @@ pub fn read(nodes_conf: &Path) -> io::Result<Option<String>> {
 /// Starts the thread.
 pub fn start(
     nodes_conf: PathBuf,
-    mailbox: Receiver<ToKeeper>,
+    mailbox: Receiver<ToNodesConf>,
     bus: Outbox<ToBus>,
 ) -> io::Result<()> {
     start_with(nodes_conf, mailbox, bus, Arc::default())
@@ -84,11 +84,11 @@ pub fn start(
 /// The same, with the status that its faults are reported to.
 pub(super) fn start_with(
     nodes_conf: PathBuf,
-    mailbox: Receiver<ToKeeper>,
+    mailbox: Receiver<ToNodesConf>,
     bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
 ) -> io::Result<()> {
-    let keeper = Keeper {
+    let keeper = Writer {
         path: nodes_conf,
         bus,
         status,
@@ -104,7 +104,7 @@ pub(super) fn start_with(
     std::thread::Builder::new().name("nodes.conf".into()).spawn(run).map(drop)
 }
 
-struct Keeper {
+struct Writer {
     path: PathBuf,
     bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
@@ -119,14 +119,14 @@ struct Keeper {
     settled: bool,
 }
 
-impl Keeper {
-    fn run(mut self, mailbox: &Receiver<ToKeeper>) {
+impl Writer {
+    fn run(mut self, mailbox: &Receiver<ToNodesConf>) {
         loop {
             match mailbox.recv_timeout(self.patience()) {
-                Ok(ToKeeper::Keep(persist)) => self.keep(&persist),
-                Ok(ToKeeper::Rest(duration)) => std::thread::sleep(duration),
-                Ok(ToKeeper::DiskFailed) => self.disk_failed = true,
-                Ok(ToKeeper::Settle { done }) => {
+                Ok(ToNodesConf::Keep(persist)) => self.keep(&persist),
+                Ok(ToNodesConf::Rest(duration)) => std::thread::sleep(duration),
+                Ok(ToNodesConf::DiskFailed) => self.disk_failed = true,
+                Ok(ToNodesConf::Settle { done }) => {
                     self.settle();
                     // The one who asked may have given up waiting.
                     let _ = done.send(());
@@ -275,7 +275,7 @@ mod tests {
 
     struct World {
         dir: tempfile::TempDir,
-        keeper: Outbox<ToKeeper>,
+        keeper: Outbox<ToNodesConf>,
         answers: Receiver<ToBus>,
     }
 
@@ -295,7 +295,7 @@ mod tests {
         /// Keeps a text; true when it counts as durable.
         fn keep(&self, edition: u64, whole: bool) -> bool {
             let persist = Persist { ticket: Ticket(edition), text: text(edition), whole };
-            self.keeper.send(ToKeeper::Keep(persist));
+            self.keeper.send(ToNodesConf::Keep(persist));
             match self.answers.recv_timeout(Duration::from_secs(20)).unwrap() {
                 ToBus::Persisted { ticket } => ticket == Ticket(edition),
                 _ => false,
@@ -354,7 +354,7 @@ mod tests {
         assert_eq!(world.file(), text(last + 1));
         assert!(world.keep(last + 2, false) && world.keep(last + 3, false));
         let (done, settled) = channel();
-        world.keeper.send(ToKeeper::Settle { done });
+        world.keeper.send(ToNodesConf::Settle { done });
         settled.recv_timeout(Duration::from_secs(20)).unwrap();
         assert_eq!(world.file(), text(last + 3));
         assert!(world.keep(last + 4, false));
@@ -382,7 +382,7 @@ mod tests {
     #[test]
     fn nothing_counts_on_a_disk_that_has_failed_or_without_a_directory() {
         let (world, last) = World::with_journal();
-        world.keeper.send(ToKeeper::DiskFailed);
+        world.keeper.send(ToNodesConf::DiskFailed);
         assert!(!world.keep(last + 1, false));
         let (lost, last) = World::with_journal();
         std::fs::remove_dir_all(lost.dir.path()).unwrap();

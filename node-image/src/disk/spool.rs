@@ -36,7 +36,7 @@ const READ_BYTES: u64 = 1 << 20;
 /// container's memory, and then keep the disk and a processor to itself for seconds.
 const WRITE_OUT_BYTES: u64 = 1 << 20;
 
-enum Order {
+enum Request {
     Write(u64, Arc<Vec<u8>>),
     Read(u64, usize),
 }
@@ -62,7 +62,7 @@ pub struct Spool {
     directory: PathBuf,
     config: Arc<Config>,
     core: Outbox<ToCore>,
-    thread: Option<(Sender<Order>, Receiver<Done>)>,
+    thread: Option<(Sender<Request>, Receiver<Done>)>,
     /// The file takes no more.
     is_full: bool,
     bytes: u64,
@@ -130,7 +130,7 @@ impl Spool {
         {
             let (count, at) = self.leaving;
             self.leaving = (count + 1, at + piece.len() as u64);
-            if let Err(error) = self.order(Order::Write(at, piece)) {
+            if let Err(error) = self.order(Request::Write(at, piece)) {
                 self.give_up_file(&error);
             }
         }
@@ -166,7 +166,7 @@ impl Spool {
         match self.read.remove(&at) {
             Some(Some(part)) => return part.map(|part| self.part(Arc::new(part))),
             Some(None) => {}
-            None => self.order(Order::Read(at, READ_BYTES.min(self.written - at) as usize))?,
+            None => self.order(Request::Read(at, READ_BYTES.min(self.written - at) as usize))?,
         }
         self.read.insert(at, None);
         Ok(Next::Soon)
@@ -198,7 +198,7 @@ impl Spool {
         tracing::warn!("What a replica still lacks stays in memory, not in {place}: {error}.");
     }
 
-    fn order(&mut self, order: Order) -> io::Result<()> {
+    fn order(&mut self, order: Request) -> io::Result<()> {
         let (orders, _) = match &self.thread {
             Some(thread) => thread,
             None => {
@@ -217,15 +217,15 @@ impl Spool {
     }
 }
 
-fn serve(directory: &Path, orders: &Receiver<Order>, done: &Sender<Done>, core: &Outbox<ToCore>) {
+fn serve(directory: &Path, orders: &Receiver<Request>, done: &Sender<Done>, core: &Outbox<ToCore>) {
     let file = match tempfile::tempfile_in(directory) {
         Ok(file) => file,
         Err(error) => return drop(done.send(Done::Written(Err(error)))),
     };
     for order in orders {
         let answer = match order {
-            Order::Write(at, piece) => Done::Written(write(&file, at, &piece)),
-            Order::Read(at, bytes) => {
+            Request::Write(at, piece) => Done::Written(write(&file, at, &piece)),
+            Request::Read(at, bytes) => {
                 let mut part = vec![0; bytes];
                 Done::Read(at, file.read_exact_at(&mut part, at).map(|()| part))
             }

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use super::nodes_conf::{self, ToKeeper};
+use super::nodes_conf::{self, ToNodesConf};
 use super::{ToDisk, fence_path, mark_path, path_in_dir, status, thread};
 use crate::base::stats::Gauge;
 use crate::base::stats::disk_status::DiskStatus;
@@ -21,7 +21,7 @@ pub(crate) fn start_all(
     mailbox: (Outbox<ToDisk>, Receiver<ToDisk>),
     core: &Outbox<ToCore>,
     bus: &Outbox<ToBus>,
-) -> io::Result<Outbox<ToKeeper>> {
+) -> io::Result<Outbox<ToNodesConf>> {
     let config = shared.config.load_full();
     let keeper = start_keeper_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
     status::start(shared)?;
@@ -31,7 +31,7 @@ pub(crate) fn start_all(
 }
 
 /// Starts the writer of nodes.conf, when this is a node of a cluster.
-pub fn start_keeper(config: &Config, bus: Outbox<ToBus>) -> io::Result<Outbox<ToKeeper>> {
+pub fn start_keeper(config: &Config, bus: Outbox<ToBus>) -> io::Result<Outbox<ToNodesConf>> {
     start_keeper_with(config, bus, Arc::default())
 }
 
@@ -40,7 +40,7 @@ fn start_keeper_with(
     config: &Config,
     bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
-) -> io::Result<Outbox<ToKeeper>> {
+) -> io::Result<Outbox<ToNodesConf>> {
     let (to_keeper, mailbox) = mailbox(None);
     if config.cluster_enabled() {
         let path = path_in_dir(config, config.text(Name::ClusterConfigFile));
@@ -55,7 +55,7 @@ pub fn start(
     requests: Receiver<ToDisk>,
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
-    keeper: Outbox<ToKeeper>,
+    keeper: Outbox<ToNodesConf>,
     waiting_bytes: Arc<Gauge>,
 ) -> io::Result<()> {
     let (own, inbox) = mailbox(None);
@@ -74,7 +74,7 @@ fn start_with(
     (own, inbox): (Outbox<ToDisk>, Receiver<ToDisk>),
     core: Outbox<ToCore>,
     bus: Outbox<ToBus>,
-    keeper: Outbox<ToKeeper>,
+    keeper: Outbox<ToNodesConf>,
     waiting_bytes: Arc<Gauge>,
 ) -> io::Result<()> {
     let config = Arc::clone(config);

@@ -20,7 +20,7 @@ use holdfast_store::aof::batch::{BatchLine, StreamNames};
 
 use super::aof_files::{self, AofError, AofNames, AofSet};
 use super::batch_writer::Batch;
-use super::nodes_conf::ToKeeper;
+use super::nodes_conf::ToNodesConf;
 use super::{Fsync, ToDisk};
 use crate::base::durable;
 use crate::base::latency_event::Event;
@@ -52,7 +52,7 @@ pub struct Setup {
     /// Mailbox of the bus.
     pub bus: Outbox<ToBus>,
     /// Mailbox of the keeper of nodes.conf; nobody listens outside a cluster.
-    pub keeper: Outbox<ToKeeper>,
+    pub keeper: Outbox<ToNodesConf>,
     /// This thread's own mailbox.
     pub own: Outbox<ToDisk>,
     /// Mailbox of the background thread.
@@ -74,7 +74,7 @@ pub fn run(setup: Setup, mailbox: &Receiver<ToDisk>) {
         while let Some(next) = message {
             if let ToDisk::Stop { answer } = next {
                 let (done, settled) = channel();
-                disk.setup.keeper.send(ToKeeper::Settle { done });
+                disk.setup.keeper.send(ToNodesConf::Settle { done });
                 let result = disk.stop();
                 disk.await_background();
                 // However it went, the next start finds the newest text.
@@ -339,7 +339,7 @@ impl Disk {
         let text = error.to_string();
         tracing::error!("{text}");
         self.failed = Some(text.clone());
-        self.setup.keeper.send(ToKeeper::DiskFailed);
+        self.setup.keeper.send(ToNodesConf::DiskFailed);
         self.tell(FromDisk::SyncFailed(text));
     }
 

@@ -24,8 +24,7 @@ pub(crate) mod user;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use crate::config::secrets;
-use crate::config::{Config, Name};
+use crate::config::{Config, Name, secrets};
 use crate::engine::clients::{ClientId, description};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;

@@ -14,17 +14,17 @@ use crate::messages::mounted::FileReport;
 
 /// What the file said last.
 #[derive(Debug)]
-pub struct Followed {
+pub struct ConfigReload {
     /// As far as it was taken over; at first what the node has started with.
     last: Config,
     /// It came while data was being read, and waits until that is over.
     waiting: Option<(String, Box<Config>)>,
 }
 
-impl Followed {
+impl ConfigReload {
     /// Nothing has changed since the start.
     pub fn new(at_start: &Config) -> Self {
-        Followed { last: at_start.clone(), waiting: None }
+        ConfigReload { last: at_start.clone(), waiting: None }
     }
 }
 

@@ -34,7 +34,7 @@ use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, local_writes};
 use crate::engine::scripting::{self, functions};
 use crate::engine::stats::command_log::CommandLog;
-use crate::engine::stats::command_stats::Observed;
+use crate::engine::stats::command_stats::CommandStats;
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
 use crate::engine::{acl, config_reload, migration, oom_score, shutdown};
@@ -119,11 +119,11 @@ pub struct Core {
     /// What each slot costs.
     pub slot_stats: SlotStats,
     /// The configuration file, where it is followed (owner: follow).
-    pub followed: config_reload::Followed,
+    pub followed: config_reload::ConfigReload,
     /// How much may be used, and whether it is (owner: memory, eviction).
     pub memory: memory::Memory,
     /// What INFO shows about commands and errors.
-    pub observed: Observed,
+    pub observed: CommandStats,
     /// What the kernel thinks of us when memory runs out (owner: oom_score).
     pub(crate) oom_score: oom_score::OomScore,
     /// The node is to end with this code; the event loop sees it at the end of its turn.
@@ -145,7 +145,7 @@ pub struct Core {
     pub(crate) pushed_to_executing: Vec<u8>,
     pub(crate) to_flush: Vec<ClientId>,
     /// What waits for the leave to acknowledge writes (owner: leave).
-    pub(crate) leave: write_lease::Waiting,
+    pub(crate) leave: write_lease::LeaseState,
     /// End of the effect log when this turn began.
     pub(crate) turn_began_at: u64,
     pub(crate) to_close: Vec<ClientId>,
@@ -221,7 +221,7 @@ impl Core {
             command_log: CommandLog::default(),
             slot_stats: SlotStats::default(),
             memory: memory::Memory::default(),
-            observed: Observed::new(commands),
+            observed: CommandStats::new(commands),
             oom_score: oom_score::OomScore::default(),
             exit_code: None,
             cron_paused: false,
@@ -235,8 +235,8 @@ impl Core {
             executing: None,
             pushed_to_executing: Vec::new(),
             to_flush: Vec::new(),
-            leave: write_lease::Waiting::default(),
-            followed: config_reload::Followed::new(&config),
+            leave: write_lease::LeaseState::default(),
+            followed: config_reload::ConfigReload::new(&config),
             turn_began_at: 0,
             to_close: Vec::new(),
             to_resume: Vec::new(),
@@ -364,7 +364,7 @@ impl Core {
     pub fn touched_all(&mut self, db: Option<usize>) {
         self.migrations.locks.touched_all(db);
         if db.is_none() {
-            self.replication.own_keys = local_writes::OwnKeys::default();
+            self.replication.own_keys = local_writes::LocalWrites::default();
         }
         for (db, key) in self.watched.keys(db) {
             if self.store.entry_bytes(db, &key).is_some() {

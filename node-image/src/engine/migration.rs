@@ -65,8 +65,8 @@ use crate::messages::bus::{Asker, ToBus};
 use crate::messages::migration::{KeyRequest, flow_control};
 use crate::messages::reply::CommandError;
 use crate::net::restore::PackedKey;
+use key_mover::KeyMovers;
 
-pub(crate) use key_mover::{Freight, Movers};
 pub use keys::Locks;
 pub(crate) use keys::take_named;
 
@@ -85,15 +85,15 @@ pub struct Migrations {
     /// Keys that are on their way.
     pub locks: Locks,
     /// Connections of MIGRATE.
-    pub(crate) movers: Movers,
+    pub(crate) movers: KeyMovers,
     /// Slots on their way out.
     pub exports: export::Exports,
     /// Slots on their way in.
     pub imports: import::Imports,
     /// Keys that are still to be deleted.
-    pub(crate) lost: lost_slots::Lost,
+    pub(crate) lost: lost_slots::LostSlots,
     /// What replicas know of keys that do not belong here.
-    pub(crate) told: announcements::Told,
+    pub(crate) told: announcements::Announcement,
     /// What this node knew of such keys when it was promoted, until the cluster has marked them.
     pub(crate) inherited: SlotSet,
     last_report: open_slots::LastReport,
@@ -194,7 +194,7 @@ pub(crate) fn forget_all(core: &mut Core) {
     core.migrations.imports.forget_all();
     export::forget_all(core);
     lost_slots::forget(core);
-    core.migrations.told = announcements::Told::default();
+    core.migrations.told = announcements::Announcement::default();
     core.migrations.inherited = SlotSet::new();
 }
 

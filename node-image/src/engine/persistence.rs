@@ -22,7 +22,7 @@ use std::path::PathBuf;
 
 use crate::config::{Config, Name};
 use crate::disk::aof_files::AofNames;
-use crate::disk::batch_writer::{self, Scribe};
+use crate::disk::batch_writer::{self, BatchWriter};
 use crate::disk::{Fsync, ToDisk};
 use crate::engine::core::Core;
 use crate::engine::shutdown;
@@ -55,10 +55,10 @@ pub struct Persistence {
     /// The snapshot file.
     pub save: save::SaveState,
     /// The `has-data` mark.
-    pub mark: data_marker::Mark,
+    pub mark: data_marker::DataMarker,
     pub(crate) boot: boot::Boot,
     aof: Aof,
-    held: held_output::Held,
+    held: held_output::HeldOutput,
     size_sample: faults::SizeSample,
     /// Offset of the last MULTI of the primary's stream.
     pub(crate) transaction_start: u64,
@@ -71,7 +71,7 @@ struct Aof {
     open: bool,
     /// Who asked for the file to be loaded, see [`want_reload`].
     reload: Vec<AnswerToken>,
-    scribe: Scribe,
+    scribe: BatchWriter,
     policy: Fsync,
     /// Offset of the log up to which the disk thread has been given everything.
     given: u64,
@@ -114,15 +114,15 @@ impl Persistence {
         Persistence {
             snapshots: Snapshots::default(),
             save: save::SaveState::default(),
-            mark: data_marker::Mark::default(),
+            mark: data_marker::DataMarker::default(),
             boot: boot::Boot::default(),
-            held: held_output::Held::default(),
+            held: held_output::HeldOutput::default(),
             size_sample: faults::SizeSample::default(),
             transaction_start: 0,
             aof: Aof {
                 open: false,
                 reload: Vec::new(),
-                scribe: Scribe::default(),
+                scribe: BatchWriter::default(),
                 policy: Fsync::of(config),
                 given: 0,
                 written: 0,

@@ -73,10 +73,10 @@ type Fingerprint = (bool, Option<u64>, usize);
 /// What the core knows about replication.
 pub struct Replication {
     pub(crate) history: History,
-    pub(crate) following: Option<link::Following>,
+    pub(crate) following: Option<link::PrimaryLink>,
     pub(crate) feed: feed::Feed,
     pub(crate) waits: wait::Waits,
-    pub(crate) own_keys: local_writes::OwnKeys,
+    pub(crate) own_keys: local_writes::LocalWrites,
     pub(crate) failover: Option<failover::Failover>,
     /// Offset that the bus waits for.
     watched_offset: Option<u64>,
@@ -97,7 +97,7 @@ pub struct Replication {
 impl Replication {
     /// A full sync comes in, and clients are served from the copy that there was before.
     pub fn serves_old_copy(&self) -> bool {
-        let receives = |following: &link::Following| following.receiving_bytes().is_some();
+        let receives = |following: &link::PrimaryLink| following.receiving_bytes().is_some();
         self.held.copy().is_some() && self.following.as_ref().is_some_and(receives)
     }
 
@@ -108,7 +108,7 @@ impl Replication {
             following: None,
             feed: feed::Feed::default(),
             waits: wait::Waits::default(),
-            own_keys: local_writes::OwnKeys::default(),
+            own_keys: local_writes::LocalWrites::default(),
             failover: None,
             watched_offset: None,
             reported_ms: 0,
@@ -191,7 +191,7 @@ pub fn follow(core: &mut Core, address: PrimaryAddress) {
         }
     }
     tracing::info!("Connecting to MASTER {}:{}", address.host, address.port);
-    core.replication.following = Some(link::Following::new(address, core.now_ms));
+    core.replication.following = Some(link::PrimaryLink::new(address, core.now_ms));
     note_in_config(core);
     core.choose_expiry_rule();
     oom_score::follow_role(core);
@@ -293,7 +293,7 @@ pub fn read_some(core: &mut Core) {
 
 /// True when the link has bytes that one turn did not get to.
 pub fn wants_turn(core: &Core) -> bool {
-    core.replication.following.as_ref().is_some_and(link::Following::wants_turn)
+    core.replication.following.as_ref().is_some_and(link::PrimaryLink::wants_turn)
         && !link::is_held_back(core)
 }
 
@@ -397,7 +397,7 @@ fn fingerprint(core: &Core) -> Fingerprint {
 /// The primary's stream is applied as it comes, and a start would not bring older data back.
 pub(crate) fn is_in_sync(core: &Core) -> bool {
     let following = core.replication.following.as_ref();
-    following.is_some_and(link::Following::is_streaming) && !persistence::is_condemning(core)
+    following.is_some_and(link::PrimaryLink::is_streaming) && !persistence::is_condemning(core)
 }
 
 /// The copy that this node has of its shard's data.

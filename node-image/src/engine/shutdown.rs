@@ -50,7 +50,7 @@ pub enum Snapshot {
 
 /// How a node is to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct How {
+pub struct ShutdownOptions {
     /// The snapshot file.
     pub snapshot: Snapshot,
     /// Wait for no replica, and hand nothing over.
@@ -59,10 +59,10 @@ pub struct How {
     pub force: bool,
 }
 
-impl How {
+impl ShutdownOptions {
     /// From the words of SHUTDOWN, or of `shutdown-on-sigterm`; none when they contradict.
-    pub fn parse<A: AsRef<[u8]>>(words: &[A]) -> Option<How> {
-        let mut how = How::default();
+    pub fn parse<A: AsRef<[u8]>>(words: &[A]) -> Option<ShutdownOptions> {
+        let mut how = ShutdownOptions::default();
         for word in words {
             match (word.as_ref().to_ascii_lowercase().as_slice(), how.snapshot) {
                 (b"save", Snapshot::AsConfigured | Snapshot::Write) => {
@@ -80,9 +80,9 @@ impl How {
         Some(how)
     }
 
-    fn by_signal(core: &Core, name: Name) -> How {
+    fn by_signal(core: &Core, name: Name) -> ShutdownOptions {
         let words: Vec<&str> = core.config.text(name).split_whitespace().collect();
-        How::parse(&words).unwrap_or_default()
+        ShutdownOptions::parse(&words).unwrap_or_default()
     }
 }
 
@@ -117,11 +117,11 @@ enum Phase {
 #[derive(Debug, Default)]
 pub struct Shutdown {
     phase: Phase,
-    how: How,
+    how: ShutdownOptions,
     /// A signal that has come and is not obeyed yet.
-    signalled: Option<How>,
+    signalled: Option<ShutdownOptions>,
     /// A SHUTDOWN of this turn.
-    ordered: Option<How>,
+    ordered: Option<ShutdownOptions>,
     /// Clients that said SHUTDOWN. They hear something only if the end does not come.
     asked: Vec<AnswerToken>,
     /// What the boot state was, for when the end is called off.
@@ -159,12 +159,12 @@ impl Shutdown {
 /// SIGTERM or SIGINT. It is obeyed at the end of the turn, or when what is due by time goes on.
 pub fn on_signal(core: &mut Core, is_interrupt: bool) {
     let name = if is_interrupt { Name::ShutdownOnSigint } else { Name::ShutdownOnSigterm };
-    core.shutdown.signalled = Some(How::by_signal(core, name));
+    core.shutdown.signalled = Some(ShutdownOptions::by_signal(core, name));
 }
 
 /// SHUTDOWN. The connection ends without a reply when the process does; when the end is called
 /// off, the token is answered with an error.
-pub fn request(core: &mut Core, how: How, token: AnswerToken) {
+pub fn request(core: &mut Core, how: ShutdownOptions, token: AnswerToken) {
     // Not at once: the token can be answered only when its client waits for it.
     core.shutdown.asked.push(token);
     core.shutdown.ordered = Some(how);
@@ -223,7 +223,7 @@ fn call_off(core: &mut Core) {
     }
 }
 
-fn begin(core: &mut Core, how: How) {
+fn begin(core: &mut Core, how: ShutdownOptions) {
     tracing::info!("User requested shutdown...");
     core.shutdown.how = how;
     if persistence::boot::is_loading(core) {
@@ -292,7 +292,7 @@ pub(crate) fn on_hand_over(core: &mut Core, end: HandOver) {
 /// more. A replica in sync takes over where there is one, and the node ends.
 pub(crate) fn give_way(core: &mut Core) {
     if !core.shutdown.is_under_way() {
-        begin(core, How { snapshot: Snapshot::Skip, now: true, force: true });
+        begin(core, ShutdownOptions { snapshot: Snapshot::Skip, now: true, force: true });
     }
 }
 
@@ -373,7 +373,7 @@ fn flush(core: &mut Core) {
     core.shutdown.phase = Phase::Draining { turns: 1 };
 }
 
-fn wants_snapshot(core: &Core, how: How) -> bool {
+fn wants_snapshot(core: &Core, how: ShutdownOptions) -> bool {
     match how.snapshot {
         _ if core.memory.has_discarded => false,
         Snapshot::Write => true,

@@ -50,7 +50,7 @@ pub(crate) fn has_few_processors() -> bool {
 
 /// What one kind of work has saved up.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct TimeBudget {
     saved: Duration,
     /// Since when the time for clients is added up, and the sum.
     served: (i64, Duration),
@@ -62,7 +62,7 @@ pub(crate) struct Pace {
     pub(crate) spares_another: bool,
 }
 
-impl Pace {
+impl TimeBudget {
     /// How long the work may take in this turn, which has taken so long; zero for not at all.
     /// `idle` is for turns in which nobody waits.
     pub(crate) fn slice(&mut self, core: &Core, turn_took: Duration, idle: Duration) -> Duration {
@@ -148,14 +148,14 @@ mod tests {
     fn work_that_can_wait_takes_its_share_and_no_more_however_short_the_turns_are() {
         let idle = Duration::from_micros(300);
         for turn_us in [5, 20, 60, 400, 3000] {
-            let (mut pace, turn) = (Pace::default(), Duration::from_micros(turn_us));
+            let (mut pace, turn) = (TimeBudget::default(), Duration::from_micros(turn_us));
             let slices: Vec<Duration> = (0..1000).map(|_| pace.of(true, turn, idle)).collect();
             let worked: Duration = slices.iter().sum();
             assert!(worked <= turn * 1000 / SHARE && worked > turn * 1000 / SHARE / 2, "{turn_us}");
             let is_slice = |one: &Duration| one.is_zero() || (SLICE_MIN..=SLICE_MAX).contains(one);
             assert!(slices.iter().all(is_slice));
         }
-        assert_eq!(Pace::default().of(false, Duration::ZERO, idle), idle);
+        assert_eq!(TimeBudget::default().of(false, Duration::ZERO, idle), idle);
     }
 
     /// The story: the faster a move under full load went, the fewer writes it left, down to half.
@@ -163,7 +163,7 @@ mod tests {
     fn gentle_work_never_takes_much_beside_clients_and_all_without_them() {
         let idle = Duration::from_micros(100);
         for served_us in [1, 10, 50, 90, 110, 200] {
-            let (mut pace, turn) = (Pace::default(), Duration::from_micros(served_us));
+            let (mut pace, turn) = (TimeBudget::default(), Duration::from_micros(served_us));
             let second = (1..=1000).map(|ms| {
                 pace.note(ms, turn);
                 pace.gently(ms, true, turn, idle)
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn time_is_scarce_for_as_long_as_clients_keep_the_core_busy() {
-        let (mut pace, idle) = (Pace::default(), Duration::from_micros(300));
+        let (mut pace, idle) = (TimeBudget::default(), Duration::from_micros(300));
         (0..200).for_each(|ms| pace.note(ms, Duration::from_micros(20)));
         assert_eq!(pace.of(false, Duration::ZERO, idle), idle);
         (200..400).for_each(|ms| pace.note(ms, Duration::from_micros(400)));

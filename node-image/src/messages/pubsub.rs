@@ -32,12 +32,12 @@ fn cost(message: &Published) -> usize {
 
 /// How much is on its way in one direction. Both threads count.
 #[derive(Debug, Default)]
-pub(crate) struct Way {
+pub(crate) struct InFlight {
     bytes: AtomicUsize,
     lost: AtomicU64,
 }
 
-impl Way {
+impl InFlight {
     /// Messages that found no room.
     pub(crate) fn lost(&self) -> u64 {
         self.lost.load(Relaxed)
@@ -57,14 +57,14 @@ impl Way {
 
 /// One thread's messages: those that are about to leave, and those that have come.
 #[derive(Debug, Default)]
-pub(crate) struct Bags {
+pub(crate) struct Batches {
     leaving: Vec<Published>,
     came: VecDeque<Published>,
 }
 
-impl Bags {
+impl Batches {
     /// Puts a message into the bag that leaves next. True when that is full.
-    pub(crate) fn put(&mut self, way: &Way, message: Published) -> bool {
+    pub(crate) fn put(&mut self, way: &InFlight, message: Published) -> bool {
         let cost = cost(&message);
         if way.bytes.load(Relaxed) + cost > BYTES_MAX {
             way.lose();
@@ -91,7 +91,7 @@ impl Bags {
     }
 
     /// The next message that has come, until the turn that `began` then has spent its share.
-    pub(crate) fn next(&mut self, way: &Way, began: Instant) -> Option<Published> {
+    pub(crate) fn next(&mut self, way: &InFlight, began: Instant) -> Option<Published> {
         if self.came.is_empty() || began.elapsed() >= SHARE {
             return None;
         }
@@ -122,7 +122,7 @@ mod tests {
         let way = &core.shared.bus.outgoing;
         assert!(way.bytes.load(Relaxed) <= BYTES_MAX);
         assert_eq!(way.lost(), 40 - 32);
-        let mut bags = Bags::default();
+        let mut bags = Batches::default();
         bags.take(core.pubsub.bags.close().unwrap());
         while bags.next(way, Instant::now()).is_some() {}
         assert_eq!(way.bytes.load(Relaxed), 0);

@@ -18,7 +18,7 @@ const READ_SHARE: usize = 1024 * 1024;
 
 /// What a read left behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum ReadStatus {
     /// The kernel has no more for now.
     Nothing,
     /// The turn's share is used up: read again in the next turn.
@@ -27,7 +27,7 @@ pub(crate) enum Left {
 
 /// Why a stream is over.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Gone {
+pub(crate) enum Disconnect {
     /// The peer closed in order.
     #[error("the peer closed the connection")]
     Closed,
@@ -42,7 +42,7 @@ pub(crate) enum Gone {
     Slow(usize),
 }
 
-impl Gone {
+impl Disconnect {
     fn from_io(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::ConnectionReset
@@ -86,47 +86,47 @@ impl Stream {
     }
 
     /// Reads what there is. Bytes read before the end of the stream stay in the inbox.
-    pub(crate) fn read(&mut self) -> Result<Left, Gone> {
+    pub(crate) fn read(&mut self) -> Result<ReadStatus, Disconnect> {
         let mut chunk = [0; 16 * 1024];
         let mut taken = 0;
         while taken < READ_SHARE {
             match self.socket.read(&mut chunk) {
-                Ok(0) => return Err(Gone::Closed),
+                Ok(0) => return Err(Disconnect::Closed),
                 Ok(n) => {
                     self.inbox.extend(chunk.iter().take(n));
                     taken += n;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok(Left::Nothing);
+                    return Ok(ReadStatus::Nothing);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(Gone::from_io(error)),
+                Err(error) => return Err(Disconnect::from_io(error)),
             }
         }
-        Ok(Left::Unfinished)
+        Ok(ReadStatus::Unfinished)
     }
 
     /// Queues bytes behind those that wait.
-    pub(crate) fn queue(&mut self, bytes: &[u8]) -> Result<(), Gone> {
+    pub(crate) fn queue(&mut self, bytes: &[u8]) -> Result<(), Disconnect> {
         let waiting = self.outbox.len() - self.written;
         if waiting + bytes.len() > self.unread_max {
-            return Err(Gone::Slow(waiting));
+            return Err(Disconnect::Slow(waiting));
         }
         self.outbox.extend_from_slice(bytes);
         Ok(())
     }
 
     /// Writes as much of the queue as the kernel takes.
-    pub(crate) fn flush(&mut self) -> Result<(), Gone> {
+    pub(crate) fn flush(&mut self) -> Result<(), Disconnect> {
         while let Some(rest) = self.outbox.get(self.written..).filter(|rest| !rest.is_empty()) {
             match self.socket.write(rest) {
                 Ok(n) => self.written += n,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(Gone::from_io(error)),
+                Err(error) => return Err(Disconnect::from_io(error)),
             }
         }
-        self.socket.push().map_err(Gone::from_io)?;
+        self.socket.push().map_err(Disconnect::from_io)?;
         if self.written == self.outbox.len() {
             self.outbox.clear();
             self.written = 0;
@@ -152,10 +152,10 @@ impl Stream {
     }
 
     /// The error that a connect ended with, if it did.
-    pub(crate) fn connect_error(&self) -> Option<Gone> {
+    pub(crate) fn connect_error(&self) -> Option<Disconnect> {
         match self.socket.take_error() {
             Ok(None) => None,
-            Ok(Some(error)) | Err(error) => Some(Gone::from_io(error)),
+            Ok(Some(error)) | Err(error) => Some(Disconnect::from_io(error)),
         }
     }
 }
@@ -177,7 +177,7 @@ mod tests {
     fn a_peer_that_does_not_read_is_cut_off_at_the_limit() {
         let (mut stream, _theirs) = pair(1000);
         stream.queue(&[0; 600]).unwrap();
-        assert!(matches!(stream.queue(&[0; 600]), Err(Gone::Slow(600))));
+        assert!(matches!(stream.queue(&[0; 600]), Err(Disconnect::Slow(600))));
         stream.flush().unwrap();
         assert!(stream.is_flushed());
         stream.queue(&[0; 600]).unwrap();

@@ -31,7 +31,7 @@ const WORKERS: usize = 4;
 /// Questions that may wait for a free thread; beyond it a question fails at once.
 const WAITING_MAX: usize = 1024;
 
-struct Question {
+struct Query {
     node: NodeId,
     name: String,
     asked: Instant,
@@ -48,7 +48,7 @@ pub struct Answer {
 
 /// The bus thread's end: asks, and keeps the time of what is still open.
 pub struct Resolver {
-    questions: Sender<Question>,
+    questions: Sender<Query>,
     open: BTreeMap<NodeId, u64>,
 }
 
@@ -60,7 +60,7 @@ impl Resolver {
     where
         F: Fn(Answer) + Send + Clone + 'static,
     {
-        let (questions, inbox) = channel::<Question>();
+        let (questions, inbox) = channel::<Query>();
         let inbox = Arc::new(Mutex::new(inbox));
         for n in 0..WORKERS {
             let (inbox, deliver) = (Arc::clone(&inbox), deliver.clone());
@@ -76,7 +76,7 @@ impl Resolver {
         if self.open.contains_key(&node) || self.open.len() >= WAITING_MAX {
             return;
         }
-        let question = Question { node, name: name.to_owned(), asked: Instant::now() };
+        let question = Query { node, name: name.to_owned(), asked: Instant::now() };
         // The threads live as long as the sender: this cannot fail before the process ends.
         if self.questions.send(question).is_ok() {
             self.open.insert(node, now_ms + PATIENCE_MS);
@@ -104,7 +104,7 @@ impl Resolver {
     }
 }
 
-fn work(inbox: &Mutex<Receiver<Question>>, prefer_ipv6: bool, deliver: &impl Fn(Answer)) {
+fn work(inbox: &Mutex<Receiver<Query>>, prefer_ipv6: bool, deliver: &impl Fn(Answer)) {
     loop {
         let next = inbox.lock().unwrap_or_else(PoisonError::into_inner).recv();
         let Ok(question) = next else { return };

@@ -70,7 +70,7 @@ pub enum TlsError {
 
 /// Whether clients must show a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClientProof {
+enum ClientAuth {
     Needed,
     Optional,
     Ignored,
@@ -85,7 +85,7 @@ struct Settings {
     client_key: PathBuf,
     authorities: PathBuf,
     authorities_folder: PathBuf,
-    proof: ClientProof,
+    proof: ClientAuth,
     peers: bool,
     checks_names: bool,
     old_protocol: bool,
@@ -115,9 +115,9 @@ impl Settings {
             authorities: path(Name::TlsCaCertFile),
             authorities_folder: path(Name::TlsCaCertDir),
             proof: match config.text(Name::TlsAuthClients) {
-                "no" => ClientProof::Ignored,
-                "optional" => ClientProof::Optional,
-                _ => ClientProof::Needed,
+                "no" => ClientAuth::Ignored,
+                "optional" => ClientAuth::Optional,
+                _ => ClientAuth::Needed,
             },
             peers: config.yes(Name::TlsReplication) || config.yes(Name::TlsCluster),
             checks_names: config.yes(Name::TlsPeerNameCheck),
@@ -301,8 +301,8 @@ impl Contexts {
         let identity = Identity::load(&settings, Arc::clone(&roots))?;
         let serving = |proof| server_config(&settings, &identity.server, proof, &provider, &roots);
         let server = Arc::new(serving(settings.proof)?);
-        let bus = if settings.peers && settings.proof != ClientProof::Needed {
-            Arc::new(serving(ClientProof::Needed)?)
+        let bus = if settings.peers && settings.proof != ClientAuth::Needed {
+            Arc::new(serving(ClientAuth::Needed)?)
         } else {
             Arc::clone(&server)
         };
@@ -328,21 +328,21 @@ fn unfit(what: &'static str) -> impl FnOnce(rustls::Error) -> TlsError {
 fn server_config(
     settings: &Settings,
     certificate: &Certificate,
-    proof: ClientProof,
+    proof: ClientAuth,
     provider: &Arc<CryptoProvider>,
     roots: &Arc<RootCertStore>,
 ) -> Result<ServerConfig, TlsError> {
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&versions(settings))
         .map_err(unfit("tls-protocols"))?;
-    let builder = if proof == ClientProof::Ignored {
+    let builder = if proof == ClientAuth::Ignored {
         builder.with_no_client_auth()
     } else {
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider));
         let verifier = match proof {
-            ClientProof::Optional => verifier.allow_unauthenticated(),
-            ClientProof::Needed | ClientProof::Ignored => verifier,
+            ClientAuth::Optional => verifier.allow_unauthenticated(),
+            ClientAuth::Needed | ClientAuth::Ignored => verifier,
         };
         let verifier = verifier.build().map_err(|error| TlsError::Unfit {
             what: "tls-ca-cert-file for clients' certificates",
@@ -403,7 +403,7 @@ fn authorities(settings: &Settings) -> Result<RootCertStore, TlsError> {
             })?;
         }
     }
-    let is_needed = settings.peers || settings.proof != ClientProof::Ignored;
+    let is_needed = settings.peers || settings.proof != ClientAuth::Ignored;
     if is_needed && roots.is_empty() {
         return Err(TlsError::Missing(
             "tls-ca-cert-file or tls-ca-cert-dir, which tls-cluster, tls-replication and \

@@ -22,12 +22,12 @@ pub(super) fn of(core: &Core, id: ClientId) -> Option<usize> {
 }
 
 /// A socket that seems full when no bytes are left.
-pub(super) struct Rationed<'a, W> {
+pub(super) struct BudgetedWriter<'a, W> {
     pub socket: &'a mut W,
     pub left: usize,
 }
 
-impl<W: Write> Write for Rationed<'_, W> {
+impl<W: Write> Write for BudgetedWriter<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.left == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -53,7 +53,7 @@ mod tests {
         let pieces = [vec![1; 70_000], vec![2; 180_000]];
         pieces.iter().for_each(|piece| output.push_owned(piece.clone(), 0));
         let turns = [(); 3].map(|()| {
-            output.write_to(&mut Rationed { socket: &mut socket, left: 100_000 }, 0).unwrap()
+            output.write_to(&mut BudgetedWriter { socket: &mut socket, left: 100_000 }, 0).unwrap()
         });
         assert_eq!(turns, [100_000, 100_000, 50_000]);
         assert!(socket == pieces.concat());

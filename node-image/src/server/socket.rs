@@ -5,7 +5,7 @@
 use std::io::{self, Read};
 
 use super::EventLoop;
-use super::send_budget::{self, Rationed};
+use super::send_budget::{self, BudgetedWriter};
 use crate::config::Name;
 use crate::engine::acl::certificate;
 use crate::engine::clients::output_limit::{UNAUTHENTICATED_BYTES_MAX, check_output_size};
@@ -95,7 +95,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         return;
     };
     let written = match ration {
-        Some(left) => client.output.write_to(&mut Rationed { socket, left }, released),
+        Some(left) => client.output.write_to(&mut BudgetedWriter { socket, left }, released),
         None => client.output.write_to(socket, released),
     };
     match written {
@@ -298,7 +298,7 @@ mod tests {
 
     use super::*;
     use crate::base::effect_log::EntryKind;
-    use crate::engine::clients::pause::Stops;
+    use crate::engine::clients::pause::PauseMode;
     use crate::engine::core::tests::{NOW_MS, connect, core, say, set};
 
     #[test]
@@ -373,7 +373,7 @@ mod tests {
         let long = "x".repeat(40_000);
         other.write_all(&request::encode(&["AUTH", "pw"])).unwrap();
         other.write_all(&request::encode(&["ECHO", &long])).unwrap();
-        core.pauses.pause(Stops::All, NOW_MS + 1, NOW_MS);
+        core.pauses.pause(PauseMode::All, NOW_MS + 1, NOW_MS);
         let mut scratch = vec![0; 64 * 1024];
         read_beside_script(&mut core, id, &mut scratch);
         assert!(core.to_read.is_empty(), "there is no room for it");

@@ -1,7 +1,7 @@
 //! What the operator may say on the control port, as values.
 //!
-//! Pure: words in, an [`Order`] or the text of an error out. Not known here: who says it, and what
-//! comes of it.
+//! Pure: words in, an [`ControlCommand`] or the text of an error out. Not known here: who says it,
+//! and what comes of it.
 
 use holdfast_cluster::command::parse::slot_ranges;
 use holdfast_cluster::command::{ParseError, parse as parse_cluster};
@@ -13,7 +13,7 @@ use crate::messages::migration;
 
 /// A request that was understood.
 #[derive(Debug)]
-pub(crate) enum Said<'a> {
+pub(crate) enum ControlRequest<'a> {
     /// `AUTH user password`.
     Auth {
         /// The user; there is only `holdfast`.
@@ -24,12 +24,12 @@ pub(crate) enum Said<'a> {
     /// `HOLDFAST FENCE token`.
     Fence(u64),
     /// Anything else.
-    Order(Order),
+    Order(ControlCommand),
 }
 
 /// Something to carry out.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum ControlCommand {
     /// `PING`.
     Ping,
     /// `HOLDFAST STATE`.
@@ -66,7 +66,7 @@ pub(crate) enum Order {
     },
 }
 
-impl Order {
+impl ControlCommand {
     /// True for what a leader that has been replaced must not do any more.
     pub(crate) fn changes_something(&self) -> bool {
         use ClusterCommand::{
@@ -98,16 +98,16 @@ impl Order {
 }
 
 /// Reads a request; the error is the text of the reply.
-pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<Said<'a>, String> {
+pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
     let Some((name, rest)) = words.split_first() else { return Err("ERR empty request".into()) };
     match name.to_ascii_lowercase().as_slice() {
         b"auth" => match rest {
-            [user, password] => Ok(Said::Auth { user, password }),
+            [user, password] => Ok(ControlRequest::Auth { user, password }),
             _ => Err(arity("auth")),
         },
-        b"ping" => Ok(Said::Order(Order::Ping)),
+        b"ping" => Ok(ControlRequest::Order(ControlCommand::Ping)),
         b"holdfast" => holdfast(rest),
-        b"cluster" => cluster(rest).map(Said::Order),
+        b"cluster" => cluster(rest).map(ControlRequest::Order),
         _ => Err(format!("ERR unknown command '{}' on the control port", shown(name))),
     }
 }
@@ -125,29 +125,32 @@ fn number(word: &[u8]) -> Result<u64, String> {
     number.ok_or_else(|| "ERR value is not an integer or out of range".to_owned())
 }
 
-fn holdfast<'a>(words: &[&'a [u8]]) -> Result<Said<'a>, String> {
+fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
     let Some((name, rest)) = words.split_first() else { return Err(arity("holdfast")) };
     match (name.to_ascii_lowercase().as_slice(), rest) {
-        (b"state", []) => Ok(Said::Order(Order::State)),
+        (b"state", []) => Ok(ControlRequest::Order(ControlCommand::State)),
         (b"state", _) => Err(arity("holdfast|state")),
-        (b"fence", [token]) => Ok(Said::Fence(number(token)?)),
+        (b"fence", [token]) => Ok(ControlRequest::Fence(number(token)?)),
         (b"fence", _) => Err(arity("holdfast|fence")),
         (b"dead", [node, boot_id, config_epoch]) => dead(node, boot_id, config_epoch),
         (b"dead", _) => Err(arity("holdfast|dead")),
         (b"adopt", [cluster]) => {
             let former = ClusterId::from_ascii(cluster).map_err(|error| format!("ERR {error}"))?;
-            Ok(Said::Order(Order::Cluster(ClusterCommand::Adopt(former))))
+            Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::Adopt(former))))
         }
         (b"adopt", _) => Err(arity("holdfast|adopt")),
         (b"external", [b"-"]) => {
-            Ok(Said::Order(Order::External { address: String::new(), port: 0 }))
+            Ok(ControlRequest::Order(ControlCommand::External { address: String::new(), port: 0 }))
         }
-        (b"external", [address, port]) => external(address, port).map(Said::Order),
+        (b"external", [address, port]) => external(address, port).map(ControlRequest::Order),
         (b"external", _) => Err(arity("holdfast|external")),
-        (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(Said::Order),
+        (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(ControlRequest::Order),
         (b"setslots", _) => Err(arity("holdfast|setslots")),
         (b"movekeys", [target, ranges @ ..]) => {
-            Ok(Said::Order(Order::MoveKeys { target: node_id(target)?, slots: slots(ranges)? }))
+            Ok(ControlRequest::Order(ControlCommand::MoveKeys {
+                target: node_id(target)?,
+                slots: slots(ranges)?,
+            }))
         }
         (b"movekeys", _) => Err(arity("holdfast|movekeys")),
         _ => Err(format!("ERR unknown subcommand '{}' of HOLDFAST", shown(name))),
@@ -167,7 +170,7 @@ fn slots(ranges: &[&[u8]]) -> Result<SlotSet, String> {
 
 /// `HOLDFAST SETSLOTS (IMPORTING id | MIGRATING id | NODE id | STABLE) start end [start end ...]`:
 /// `CLUSTER SETSLOT` for many slots, with one write of nodes.conf.
-fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<Order, String> {
+fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<ControlCommand, String> {
     let (change, ranges) = match (action.to_ascii_lowercase().as_slice(), rest) {
         (b"stable", ranges) => (SlotChange::Stable, ranges),
         (b"importing", [id, ranges @ ..]) => (SlotChange::Importing(node_id(id)?), ranges),
@@ -175,35 +178,39 @@ fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<Order, String> {
         (b"node", [id, ranges @ ..]) => (SlotChange::Node(node_id(id)?), ranges),
         _ => return Err("ERR expected IMPORTING id, MIGRATING id, NODE id or STABLE".to_owned()),
     };
-    Ok(Order::Cluster(ClusterCommand::SetSlots { slots: slots(ranges)?, change }))
+    Ok(ControlCommand::Cluster(ClusterCommand::SetSlots { slots: slots(ranges)?, change }))
 }
 
 /// The boot id is `-` or empty when the operator never saw one.
-fn dead<'a>(node: &[u8], boot_id: &[u8], config_epoch: &[u8]) -> Result<Said<'a>, String> {
+fn dead<'a>(
+    node: &[u8],
+    boot_id: &[u8],
+    config_epoch: &[u8],
+) -> Result<ControlRequest<'a>, String> {
     let node = node_id(node)?;
     let boot_id = match boot_id {
         b"" | b"-" => None,
         digits => Some(BootId::from_ascii(digits).map_err(|error| format!("ERR {error}"))?),
     };
     let config_epoch = number(config_epoch)?;
-    Ok(Said::Order(Order::Dead { node, boot_id, config_epoch }))
+    Ok(ControlRequest::Order(ControlCommand::Dead { node, boot_id, config_epoch }))
 }
 
-fn external(address: &[u8], port: &[u8]) -> Result<Order, String> {
+fn external(address: &[u8], port: &[u8]) -> Result<ControlCommand, String> {
     let address = String::from_utf8_lossy(address).into_owned();
     let port = u16::try_from(number(port)?).ok().filter(|port| *port > 0);
     match port.filter(|_| host_and_port(&address).is_some()) {
-        Some(port) => Ok(Order::External { address, port }),
+        Some(port) => Ok(ControlCommand::External { address, port }),
         None => Err("ERR say host:port and the node's own port, or - for none".to_owned()),
     }
 }
 
-fn cluster(words: &[&[u8]]) -> Result<Order, String> {
+fn cluster(words: &[&[u8]]) -> Result<ControlCommand, String> {
     if let Some(order) = migration::MigrationCommand::parse(words) {
-        return order.map(Order::Migration);
+        return order.map(ControlCommand::Migration);
     }
     match parse_cluster(words) {
-        Ok(command) => Ok(Order::Cluster(command)),
+        Ok(command) => Ok(ControlCommand::Cluster(command)),
         Err(ParseError::Unknown(name)) => {
             Err(format!("ERR unknown subcommand '{name}' of CLUSTER on the control port"))
         }
@@ -218,7 +225,7 @@ mod tests {
     fn read(line: &str) -> Result<bool, String> {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         match parse(&words)? {
-            Said::Order(order) => Ok(order.changes_something()),
+            ControlRequest::Order(order) => Ok(order.changes_something()),
             said => Err(format!("{said:?}")),
         }
     }

@@ -17,7 +17,7 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::SlotSet;
 
-use super::job::{self, JobError, OWN_PATIENCE, Road};
+use super::job::{self, Channels, JobError, OWN_PATIENCE};
 use crate::messages::migration::{DrainBatch, DrainRequest, KeyRequest};
 use crate::net::peer::Peer;
 use crate::net::restore::{self, PackedKey};
@@ -26,7 +26,7 @@ use crate::net::restore::{self, PackedKey};
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts moving keys, unless a move is running already.
-pub(super) fn start(road: Road, slots: SlotSet, target: NodeId) -> Result<(), String> {
+pub(super) fn start(road: Channels, slots: SlotSet, target: NodeId) -> Result<(), String> {
     let shared = Arc::clone(&road.shared);
     if shared.resharding.is_moving.swap(true, Relaxed) {
         return Ok(());
@@ -46,7 +46,7 @@ pub(super) fn start(road: Road, slots: SlotSet, target: NodeId) -> Result<(), St
     })
 }
 
-fn move_all(road: &Road, slots: &SlotSet, target: NodeId) -> Result<(), JobError> {
+fn move_all(road: &Channels, slots: &SlotSet, target: NodeId) -> Result<(), JobError> {
     let mut peer = job::connect(road, target, OWN_PATIENCE)?;
     peer.set_patience(OWN_PATIENCE);
     let take =
@@ -66,7 +66,7 @@ fn move_all(road: &Road, slots: &SlotSet, target: NodeId) -> Result<(), JobError
 }
 
 fn send(
-    road: &Road,
+    road: &Channels,
     peer: &mut Peer,
     target: NodeId,
     keys: &[PackedKey],

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 
-use super::job::{JobError, Road, connect};
+use super::job::{Channels, JobError, connect};
 use super::stream::PATIENCE;
 use crate::messages::migration::Libraries;
 use crate::messages::migration::progress::Job;
@@ -39,7 +39,7 @@ impl LibraryCopy {
     }
 
     /// Brings the target up to date, unless it is. After [`JobError::Peer`] it can be tried again.
-    pub(super) fn update_target(&mut self, job: &Job, road: &Road) -> Result<(), JobError> {
+    pub(super) fn update_target(&mut self, job: &Job, road: &Channels) -> Result<(), JobError> {
         if !self.is_due {
             return Ok(());
         }

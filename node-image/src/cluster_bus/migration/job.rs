@@ -45,7 +45,7 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The ways to this node's threads.
 #[derive(Clone)]
-pub(super) struct Road {
+pub(super) struct Channels {
     pub(super) shared: Arc<Shared>,
     pub(super) to_core: Outbox<ToCore>,
     pub(super) to_bus: Outbox<ToBus>,
@@ -83,7 +83,7 @@ impl JobError {
     }
 }
 
-impl Road {
+impl Channels {
     pub(super) fn order(&self, order: KeyRequest) {
         self.to_core.send(ToCore::Bus(FromBus::Keys(order)));
     }
@@ -116,12 +116,12 @@ impl Road {
 
 /// Starts the job's thread. `is_past`: a former life of this node has told the target to take the
 /// slots, and all that is left is to learn what became of it.
-pub(super) fn start(job: Arc<Job>, road: Road, is_past: bool) -> std::io::Result<()> {
+pub(super) fn start(job: Arc<Job>, road: Channels, is_past: bool) -> std::io::Result<()> {
     let thread = std::thread::Builder::new().name("migrate-slots".to_owned());
     thread.spawn(move || run(&job, &road, is_past)).map(drop)
 }
 
-fn run(job: &Job, road: &Road, is_past: bool) {
+fn run(job: &Job, road: &Channels, is_past: bool) {
     let (name, count) = (&job.name, job.slots.len());
     tracing::info!("Slot migration {name} begins: {count} slots to node {}.", job.target);
     let result = if is_past { end_past(job, road) } else { move_all(job, road) };
@@ -139,7 +139,7 @@ fn run(job: &Job, road: &Road, is_past: bool) {
     job.ended(state, reason);
 }
 
-fn end_past(job: &Job, road: &Road) -> Result<(), JobError> {
+fn end_past(job: &Job, road: &Channels) -> Result<(), JobError> {
     let mut course = Departure::Bound;
     settle(job, road, &job.slots, &mut course);
     if course == Departure::Stayed {
@@ -148,7 +148,7 @@ fn end_past(job: &Job, road: &Road) -> Result<(), JobError> {
     wait_until_clean(job, road)
 }
 
-fn move_all(job: &Job, road: &Road) -> Result<(), JobError> {
+fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
     let mut failing_since: Option<Instant> = None;
     let mut libraries = LibraryCopy::default();
     for attempt in 1.. {
@@ -175,14 +175,14 @@ fn move_all(job: &Job, road: &Road) -> Result<(), JobError> {
 }
 
 /// Slots of the job that this node still owns: those that are over there are done.
-fn slots_here(job: &Job, road: &Road) -> SlotSet {
+fn slots_here(job: &Job, road: &Channels) -> SlotSet {
     let routing = road.shared.bus.routing();
     job.slots.intersection(&routing.slots_of(job.source))
 }
 
 /// All slots of a node that go to one without any look like a failover to everybody else, and the
 /// new owner would wait for the old one's lease. So they go in two halves.
-fn part(job: &Job, road: &Road, slots: SlotSet) -> SlotSet {
+fn part(job: &Job, road: &Channels, slots: SlotSet) -> SlotSet {
     let routing = road.shared.bus.routing();
     let is_newcomer = routing.slots_of(job.target).is_empty();
     if is_newcomer && slots.len() > 1 && slots == routing.slots_of(job.source) {
@@ -193,7 +193,7 @@ fn part(job: &Job, road: &Road, slots: SlotSet) -> SlotSet {
 
 /// A job has ended well when nothing of its slots is left here, but for those that came back
 /// meanwhile. Large values are deleted in pieces, which takes as long as it takes.
-fn wait_until_clean(job: &Job, road: &Road) -> Result<(), JobError> {
+fn wait_until_clean(job: &Job, road: &Channels) -> Result<(), JobError> {
     if is_replaced(job, road) {
         return Err(JobError::Replaced);
     }
@@ -215,14 +215,14 @@ fn wait_until_clean(job: &Job, road: &Road) -> Result<(), JobError> {
 
 /// True when this node was failed over in the middle of it: the slots went to its successor, which
 /// is not whom they were meant for.
-fn is_replaced(job: &Job, road: &Road) -> bool {
+fn is_replaced(job: &Job, road: &Channels) -> bool {
     let routing = road.shared.bus.routing();
     let successor = routing.node(job.source).and_then(|node| node.primary);
     successor.is_some_and(|id| id != job.target && routing.slots_of(id).intersects(&job.slots))
 }
 
 /// Connects to the target's client port, at the address that the cluster knows now.
-pub(super) fn connect(road: &Road, id: NodeId, patience: Duration) -> Result<Peer, PeerError> {
+pub(super) fn connect(road: &Channels, id: NodeId, patience: Duration) -> Result<Peer, PeerError> {
     let unknown =
         |reason: &str| PeerError::Connect { address: id.to_string(), reason: reason.to_owned() };
     let state = road.shared.bus.state();
@@ -249,7 +249,7 @@ pub(super) fn slot_words(order: &str, source: NodeId, slots: &SlotSet) -> Vec<St
 
 /// Finds out what became of slots that the target was told to take, however long it takes; until
 /// then nobody is served by this node. Afterwards they are the target's, or open here.
-pub(super) fn settle(job: &Job, road: &Road, slots: &SlotSet, course: &mut Departure) {
+pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut Departure) {
     let mut gone_since: Option<Instant> = None;
     // A former life may have had two jobs to this target, of which one was done.
     let (all, mut slots) = (slots, &slots.clone());
@@ -285,7 +285,7 @@ pub(super) fn settle(job: &Job, road: &Road, slots: &SlotSet, course: &mut Depar
 }
 
 /// Serves the slots again, then takes back the leave to claim them.
-pub(super) fn open_again(job: &Job, road: &Road, slots: &SlotSet) {
+pub(super) fn open_again(job: &Job, road: &Channels, slots: &SlotSet) {
     road.order(KeyRequest::Open { job: job.number, slots: slots.clone() });
     let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_PATIENCE);
     if let Ok(Err(reason)) = answer {
@@ -295,14 +295,14 @@ pub(super) fn open_again(job: &Job, road: &Road, slots: &SlotSet) {
 
 /// Asks the target: true when it has not claimed the slots and never will by what the source has
 /// said so far. Its bus thread answers, whatever its core does.
-pub(super) fn is_void(road: &Road, (owner, target): (NodeId, NodeId), slots: &SlotSet) -> bool {
+pub(super) fn is_void(road: &Channels, (owner, target): (NodeId, NodeId), slots: &SlotSet) -> bool {
     let question = ClusterCommand::AskOutcome { target, owner, slots: slots.clone() };
     matches!(road.ask_cluster(question).recv_timeout(OWN_PATIENCE), Ok(Ok(_)))
 }
 
 /// True when the target is gone for good: the majority says so, this node is with the majority,
 /// and long enough for whoever heard a claim to have told it.
-fn is_gone(job: &Job, road: &Road, since: &mut Option<Instant>) -> bool {
+fn is_gone(job: &Job, road: &Channels, since: &mut Option<Instant>) -> bool {
     let routing = road.shared.bus.routing();
     let is_failed = routing.node(job.target).is_none_or(|node| node.failed);
     let has_leave = road.shared.leave.allows(road.shared.clock.now_ms());

@@ -105,8 +105,8 @@ impl Jobs {
         Ok(())
     }
 
-    fn road(&self) -> job::Road {
-        job::Road {
+    fn road(&self) -> job::Channels {
+        job::Channels {
             shared: Arc::clone(&self.shared),
             to_core: self.to_core.clone(),
             to_bus: self.to_bus.clone(),

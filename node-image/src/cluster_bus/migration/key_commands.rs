@@ -25,10 +25,10 @@ const COMMAND_WORDS: usize = 256;
 const STRING_BYTES: usize = 256 * 1024;
 
 /// Hears one command after the other.
-type Tell<'a> = dyn FnMut(&[&[u8]]) + 'a;
+type Emit<'a> = dyn FnMut(&[&[u8]]) + 'a;
 
 /// Tells the commands that build the key of this entry.
-pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, tell: &mut Tell<'_>) {
+pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, tell: &mut Emit<'_>) {
     let key = entry.key.as_slice();
     let at = entry.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
     match &entry.value {
@@ -52,7 +52,7 @@ fn is_bare_stream(value: &Value) -> bool {
     matches!(value, Value::Stream(stream) if stream.log.is_empty())
 }
 
-fn string(key: &[u8], text: &[u8], at: Option<&str>, tell: &mut Tell<'_>) {
+fn string(key: &[u8], text: &[u8], at: Option<&str>, tell: &mut Emit<'_>) {
     let mut pieces = text.chunks(STRING_BYTES);
     let first = pieces.next().unwrap_or_default();
     match at {
@@ -63,16 +63,16 @@ fn string(key: &[u8], text: &[u8], at: Option<&str>, tell: &mut Tell<'_>) {
 }
 
 /// Words that gather until they make a command.
-struct Row<'a, 'b> {
+struct CommandBuilder<'a, 'b> {
     head: [&'a [u8]; 2],
     words: Vec<Vec<u8>>,
     bytes: usize,
-    tell: &'a mut Tell<'b>,
+    tell: &'a mut Emit<'b>,
 }
 
-impl<'a, 'b> Row<'a, 'b> {
-    fn new(name: &'a str, key: &'a [u8], tell: &'a mut Tell<'b>) -> Self {
-        Row { head: [name.as_bytes(), key], words: Vec::new(), bytes: 0, tell }
+impl<'a, 'b> CommandBuilder<'a, 'b> {
+    fn new(name: &'a str, key: &'a [u8], tell: &'a mut Emit<'b>) -> Self {
+        CommandBuilder { head: [name.as_bytes(), key], words: Vec::new(), bytes: 0, tell }
     }
 
     /// Adds words that belong together.
@@ -96,26 +96,26 @@ impl<'a, 'b> Row<'a, 'b> {
     }
 }
 
-fn collection(key: &[u8], value: &Value, tell: &mut Tell<'_>) {
+fn collection(key: &[u8], value: &Value, tell: &mut Emit<'_>) {
     match value {
         Value::String(_) => {}
         Value::List(list) => {
-            let mut row = Row::new("RPUSH", key, tell);
+            let mut row = CommandBuilder::new("RPUSH", key, tell);
             list.iter().for_each(|element| row.add([&element]));
             row.end();
         }
         Value::Set(set) => {
-            let mut row = Row::new("SADD", key, tell);
+            let mut row = CommandBuilder::new("SADD", key, tell);
             set.iter().for_each(|member| row.add([&member]));
             row.end();
         }
         Value::SortedSet(set) => {
-            let mut row = Row::new("ZADD", key, tell);
+            let mut row = CommandBuilder::new("ZADD", key, tell);
             set.iter().for_each(|(member, score)| row.add([&set.score_text(score), &member]));
             row.end();
         }
         Value::Hash(hash) => {
-            let mut row = Row::new("HSET", key, tell);
+            let mut row = CommandBuilder::new("HSET", key, tell);
             hash.iter_timed().for_each(|(name, value, _)| row.add([&name, &value]));
             row.end();
             for (name, _, at_ms) in hash.iter_timed() {
@@ -139,9 +139,9 @@ fn pending_and_gone(stream: &Stream) -> BTreeSet<StreamId> {
     pending.map(|(id, _)| id).filter(|id| stream.log.get(*id).is_none()).collect()
 }
 
-fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Tell<'_>) {
+fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Emit<'_>) {
     let mut gone = gone.iter().peekable();
-    let stand_in = |id: &StreamId, tell: &mut Tell<'_>| {
+    let stand_in = |id: &StreamId, tell: &mut Emit<'_>| {
         tell(&[b"XADD", key, id.to_string().as_bytes(), b"", b""]);
     };
     for entry in log.iter(StreamId::MIN, StreamId::MAX) {
@@ -157,12 +157,12 @@ fn entries(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Tell<'_>
 
 /// Takes the stand-ins away, and sets the counters. Those in front are trimmed, which unlike a
 /// deletion leaves no mark that XSETID could not take back.
-fn finish(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Tell<'_>) {
+fn finish(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Emit<'_>) {
     let first = log.first_id();
     for id in gone.range(..first).step_by(COMMAND_WORDS).chain([&first]) {
         tell(&[b"XTRIM", key, b"MINID", id.to_string().as_bytes()]);
     }
-    let mut row = Row::new("XDEL", key, tell);
+    let mut row = CommandBuilder::new("XDEL", key, tell);
     gone.range(first..).for_each(|id| row.add([id.to_string().as_bytes()]));
     row.end();
     let (last, added) = (log.last_id.to_string(), log.entries_added.to_string());
@@ -171,7 +171,7 @@ fn finish(key: &[u8], log: &Log, gone: &BTreeSet<StreamId>, tell: &mut Tell<'_>)
     tell(&[b"XSETID", key, last, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
 }
 
-fn groups(key: &[u8], stream: &Stream, tell: &mut Tell<'_>) {
+fn groups(key: &[u8], stream: &Stream, tell: &mut Emit<'_>) {
     for (name, group) in stream.groups.iter() {
         let last = group.last_id.to_string();
         let read = group.entries_read.map_or_else(|| "-1".to_owned(), |read| read.to_string());

@@ -21,7 +21,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
-use super::job::{JobError, LOOK_EVERY, Road, connect};
+use super::job::{Channels, JobError, LOOK_EVERY, connect};
 use crate::messages::migration::{KeyRequest, ReplicaAcks};
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
@@ -49,15 +49,15 @@ const SOURCE_ALONE: &str = "is alive and has not followed it for a minute; see w
                             connect from the address or hostname, that CLUSTER NODES shows for it";
 
 /// True when the majority knows a living replica of that node.
-fn has_replica(road: &Road, id: NodeId) -> bool {
+fn has_replica(road: &Channels, id: NodeId) -> bool {
     let routing = road.shared.bus.routing();
     routing.nodes.iter().any(|node| node.primary == Some(id) && !node.failed)
 }
 
 /// Whether some replica of the target has what has come.
 #[derive(Default)]
-pub(super) struct Second {
-    asked: Option<Question>,
+pub(super) struct TargetReplicaAck {
+    asked: Option<ReplicaProbe>,
     had_all: Option<Instant>,
     /// It had everything in a moment, by this kind of question.
     quick: Option<Counting>,
@@ -91,12 +91,12 @@ impl Counting {
 }
 
 /// A thread asks; it ends soon after nobody wants to know any more.
-struct Question {
+struct ReplicaProbe {
     answer: Receiver<Result<(Duration, Counting), &'static str>>,
     _wanted: Arc<()>,
 }
 
-impl Second {
+impl TargetReplicaAck {
     /// The request that waits for the replica once more, if it was quick before.
     pub(super) fn quick_wait<'a>(&self, timeout_ms: &'a str) -> Option<[&'a str; 3]> {
         self.quick.map(|counting| counting.wait(timeout_ms))
@@ -106,7 +106,7 @@ impl Second {
     /// `prepare` runs before that.
     pub(super) fn has_all(
         &mut self,
-        road: &Road,
+        road: &Channels,
         target: NodeId,
         prepare: impl FnOnce() -> Result<(), PeerError>,
     ) -> Result<bool, JobError> {
@@ -140,7 +140,7 @@ fn not_handed_over(reason: &str) -> JobError {
     JobError::Refused { what: "hand the slots over", reason: reason.to_owned() }
 }
 
-fn ask(road: &Road, target: NodeId) -> Result<Question, JobError> {
+fn ask(road: &Channels, target: NodeId) -> Result<ReplicaProbe, JobError> {
     let (sender, answer) = channel();
     let wanted = Arc::new(());
     let (road, is_wanted) = (road.clone(), Arc::downgrade(&wanted));
@@ -151,12 +151,12 @@ fn ask(road: &Road, target: NodeId) -> Result<Question, JobError> {
         }
     });
     begun.map_err(|error| not_handed_over(&error.to_string()))?;
-    Ok(Question { answer, _wanted: wanted })
+    Ok(ReplicaProbe { answer, _wanted: wanted })
 }
 
 /// Tells how long it took the replica that was first; none when nobody wants to know.
 fn await_replica(
-    road: &Road,
+    road: &Channels,
     target: NodeId,
     wanted: &Weak<()>,
 ) -> Option<Result<(Duration, Counting), &'static str>> {
@@ -164,12 +164,12 @@ fn await_replica(
     let (mut peer, mut before, mut since) = (None, BTreeMap::new(), Instant::now());
     while wanted.strong_count() > 0 {
         match look(road, target, counting, &mut peer) {
-            Ok(Look::HasAll(took)) => return Some(Ok((took, counting))),
-            Ok(Look::Syncs) => since = Instant::now(),
-            Ok(Look::Offsets(offsets)) if offsets != before => {
+            Ok(ReplicaStatus::HasAll(took)) => return Some(Ok((took, counting))),
+            Ok(ReplicaStatus::Syncs) => since = Instant::now(),
+            Ok(ReplicaStatus::Offsets(offsets)) if offsets != before => {
                 (before, since) = (offsets, Instant::now());
             }
-            Ok(Look::Offsets(_)) => {}
+            Ok(ReplicaStatus::Offsets(_)) => {}
             Err(PeerError::Refused(text))
                 if counting == Counting::Members && is_disabled(&text) =>
             {
@@ -190,7 +190,7 @@ fn await_replica(
 
 /// How the target's replicas stand.
 #[derive(Debug, PartialEq, Eq)]
-enum Look {
+enum ReplicaStatus {
     /// One had everything after so long.
     HasAll(Duration),
     /// One is getting a copy, which takes as long as it takes.
@@ -200,25 +200,25 @@ enum Look {
 }
 
 fn look(
-    road: &Road,
+    road: &Channels,
     target: NodeId,
     counting: Counting,
     peer: &mut Option<Peer>,
-) -> Result<Look, PeerError> {
+) -> Result<ReplicaStatus, PeerError> {
     let peer = match peer {
         Some(peer) => peer,
         None => peer.insert(connect(road, target, Duration::from_secs(5))?),
     };
     let began = Instant::now();
     if let Value::Integer(1..) = peer.call(&counting.wait(REPLICA_MS))? {
-        return Ok(Look::HasAll(began.elapsed()));
+        return Ok(ReplicaStatus::HasAll(began.elapsed()));
     }
     let info = peer.call(&counting.list())?;
     Ok(standing(&String::from_utf8_lossy(info.as_bytes().unwrap_or_default())))
 }
 
 /// Reads `slave0:ip=10.0.0.1,port=6379,state=online,offset=5,lag=0`.
-fn standing(info: &str) -> Look {
+fn standing(info: &str) -> ReplicaStatus {
     let mut offsets = BTreeMap::new();
     for line in info.lines() {
         let Some((name, facts)) = line.split_once(':') else { continue };
@@ -227,15 +227,15 @@ fn standing(info: &str) -> Look {
         };
         let (Some(state), Some(offset)) = (fact("state"), fact("offset")) else { continue };
         if state != "online" {
-            return Look::Syncs;
+            return ReplicaStatus::Syncs;
         }
         offsets.insert(name.to_owned(), offset.to_owned());
     }
-    Look::Offsets(offsets)
+    ReplicaStatus::Offsets(offsets)
 }
 
 /// The word that the target may claim: durable here, and known to this node's replicas.
-pub(super) struct Leave {
+pub(super) struct ClaimPermit {
     durable: Receiver<Result<Reply, String>>,
     epoch_max: Option<u64>,
     heard: Option<Receiver<ReplicaAcks>>,
@@ -244,16 +244,16 @@ pub(super) struct Leave {
     asked: Instant,
 }
 
-impl Leave {
+impl ClaimPermit {
     /// Asks for it.
-    pub(super) fn ask(road: &Road, slots: &SlotSet, target: NodeId) -> Self {
+    pub(super) fn ask(road: &Channels, slots: &SlotSet, target: NodeId) -> Self {
         let durable = road.transit(slots, TransitChange::Leave(target));
         let by = ReplicaAcks::BySomeSoon;
         Self { durable, epoch_max: None, heard: None, by, asked: Instant::now() }
     }
 
     /// What came of it, once something has.
-    pub(super) fn hear(&mut self, road: &Road, slots: &SlotSet) -> Option<News> {
+    pub(super) fn hear(&mut self, road: &Channels, slots: &SlotSet) -> Option<News> {
         let Some(epoch_max) = self.epoch_max else {
             match self.durable.try_recv() {
                 Ok(Ok(Reply::Integer(epoch_max))) => self.epoch_max = u64::try_from(epoch_max).ok(),
@@ -290,9 +290,9 @@ impl Leave {
 
 /// Since when this node's replicas have not heard its word.
 #[derive(Default)]
-pub(super) struct Unheard(Option<Instant>);
+pub(super) struct UnacknowledgedSince(Option<Instant>);
 
-impl Unheard {
+impl UnacknowledgedSince {
     /// They have heard it, or it was not given.
     pub(super) fn ends(&mut self) {
         self.0 = None;
@@ -320,10 +320,10 @@ mod tests {
         assert_eq!(standing(online), standing(&later));
         assert_ne!(standing(online), standing(&online.replace("offset=5", "offset=6")));
         let syncs = format!("{online}slave1:ip=::1,port=2,state=send_bulk,offset=0,lag=0\r\n");
-        assert_eq!(standing(&syncs), Look::Syncs);
+        assert_eq!(standing(&syncs), ReplicaStatus::Syncs);
         assert_eq!(
             standing("role:master\r\nconnected_slaves:0\r\n"),
-            Look::Offsets(BTreeMap::new())
+            ReplicaStatus::Offsets(BTreeMap::new())
         );
     }
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::{self, Parser, encode_into};
 
-use super::job::{LOOK_EVERY, Road, connect};
+use super::job::{Channels, LOOK_EVERY, connect};
 use crate::base::clock::unix_ms;
 use crate::messages::migration::KeyRequest;
 use crate::messages::migration::flow_control::Flow;
@@ -42,27 +42,27 @@ const TRY_FOR: Duration = Duration::from_secs(1);
 
 /// A place in the stream. The sum tells when the target has refused one FEED and run the next.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct StreamPosition {
     feeds: u64,
     sum: u32,
 }
 
-impl Place {
+impl StreamPosition {
     /// The place behind another FEED.
     pub(crate) fn behind(self, requests: &[u8]) -> Self {
         Self { feeds: self.feeds + 1, sum: crc32c::crc32c_append(self.sum, requests) }
     }
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for StreamPosition {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "{}-{:08x}", self.feeds, self.sum)
     }
 }
 
 /// A FEED that was not answered.
-struct Sent {
-    from: Place,
+struct PendingFeed {
+    from: StreamPosition,
     bytes: Vec<u8>,
     weight: Weight,
 }
@@ -76,18 +76,18 @@ pub(super) struct Weight {
 }
 
 /// The stream to the target.
-pub(super) struct Line<'a> {
+pub(super) struct MigrationStream<'a> {
     pub job: &'a Job,
-    pub road: &'a Road,
+    pub road: &'a Channels,
     pub peer: Peer,
     pub flow: Arc<Flow>,
     db: usize,
     buffer: Vec<u8>,
     /// Of what is in the buffer.
     pub weight: Weight,
-    unanswered: VecDeque<Sent>,
+    unanswered: VecDeque<PendingFeed>,
     /// Behind the last FEED.
-    end: Place,
+    end: StreamPosition,
     /// Since when links break and nothing is taken.
     broken_since: Option<Instant>,
     /// The slots are closed: clients wait for the rest, which is sent without waiting for answers.
@@ -95,9 +95,9 @@ pub(super) struct Line<'a> {
     pub spoke: Instant,
 }
 
-impl<'a> Line<'a> {
+impl<'a> MigrationStream<'a> {
     /// Over a connection on which the target has agreed to take the slots in.
-    pub(super) fn new(job: &'a Job, road: &'a Road, peer: Peer, flow: Arc<Flow>) -> Self {
+    pub(super) fn new(job: &'a Job, road: &'a Channels, peer: Peer, flow: Arc<Flow>) -> Self {
         Self {
             job,
             road,
@@ -107,7 +107,7 @@ impl<'a> Line<'a> {
             buffer: Vec::new(),
             weight: Weight::default(),
             unanswered: VecDeque::new(),
-            end: Place::default(),
+            end: StreamPosition::default(),
             broken_since: None,
             hurries: false,
             spoke: Instant::now(),
@@ -182,7 +182,11 @@ impl<'a> Line<'a> {
         self.end = from.behind(&self.buffer);
         self.buffer.clear();
         self.spoke = Instant::now();
-        self.unanswered.push_back(Sent { from, bytes, weight: std::mem::take(&mut self.weight) });
+        self.unanswered.push_back(PendingFeed {
+            from,
+            bytes,
+            weight: std::mem::take(&mut self.weight),
+        });
         sent.or_else(|error| self.resume(error))?;
         while self.unanswered.len() > AHEAD && !self.hurries {
             self.hear()?;

@@ -14,15 +14,15 @@
 
 use holdfast_cluster::{SlotMap, TransitChange};
 
-use super::job::{LOOK_EVERY, OWN_PATIENCE, Road, is_void};
+use super::job::{Channels, LOOK_EVERY, OWN_PATIENCE, is_void};
 
 /// Asks until nobody wants to know.
-pub(super) fn start(road: Road) -> std::io::Result<()> {
+pub(super) fn start(road: Channels) -> std::io::Result<()> {
     let thread = std::thread::Builder::new().name("ask-outcome".to_owned());
     thread.spawn(move || run(&road)).map(drop)
 }
 
-fn run(road: &Road) {
+fn run(road: &Channels) {
     loop {
         let routing = road.shared.bus.routing();
         if !routing.transit.wants_outcome {
@@ -33,7 +33,7 @@ fn run(road: &Road) {
     }
 }
 
-fn ask(road: &Road, routing: &SlotMap) {
+fn ask(road: &Channels, routing: &SlotMap) {
     let Some(primary) = routing.my_primary else { return };
     let slots_left = routing.slots_of(primary);
     for (target, leaving) in &routing.transit.promised {

@@ -22,10 +22,10 @@ use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::SlotSet;
 
 use super::functions::LibraryCopy;
-use super::job::{JobError, Road, connect, open_again, settle, slot_words};
+use super::job::{Channels, JobError, connect, open_again, settle, slot_words};
 use super::key_commands;
-use super::replica_acks::{Leave, Second, Unheard};
-use super::stream::{Line, PATIENCE};
+use super::replica_acks::{ClaimPermit, TargetReplicaAck, UnacknowledgedSince};
+use super::stream::{MigrationStream, PATIENCE};
 use crate::base::clock::unix_ms;
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
@@ -67,7 +67,7 @@ const SPEAK_EVERY: Duration = Duration::from_secs(1);
 
 /// See the head of this file.
 pub(super) struct Transfer<'a> {
-    line: Line<'a>,
+    line: MigrationStream<'a>,
     slots: SlotSet,
     feed: Receiver<ExportChunk>,
     limits: Limits,
@@ -79,10 +79,10 @@ pub(super) struct Transfer<'a> {
     /// How long they may be this time.
     closed_for: Duration,
     /// The word that the target may claim, while it is being given.
-    leave: Option<Leave>,
-    unheard: Unheard,
+    leave: Option<ClaimPermit>,
+    unheard: UnacknowledgedSince,
     /// The target's replica.
-    second: Second,
+    second: TargetReplicaAck,
     refusals: u32,
     close_after: Instant,
 }
@@ -91,7 +91,7 @@ impl<'a> Transfer<'a> {
     /// Moves the slots; when it fails they are served here.
     pub(super) fn run(
         job: &'a Job,
-        road: &'a Road,
+        road: &'a Channels,
         slots: SlotSet,
         libraries: &'a mut LibraryCopy,
     ) -> Result<(), JobError> {
@@ -112,7 +112,7 @@ impl<'a> Transfer<'a> {
             begun.map_err(|reason| JobError::Refused { what: "read the keys", reason })?;
         job.keys_total.store(job.keys_moved.load(Relaxed) + keys, Relaxed);
         let mut transfer = Transfer {
-            line: Line::new(job, road, peer, flow),
+            line: MigrationStream::new(job, road, peer, flow),
             slots,
             feed,
             limits,
@@ -122,8 +122,8 @@ impl<'a> Transfer<'a> {
             closed: None,
             closed_for: CLOSED_FOR,
             leave: None,
-            unheard: Unheard::default(),
-            second: Second::default(),
+            unheard: UnacknowledgedSince::default(),
+            second: TargetReplicaAck::default(),
             refusals: 0,
             close_after: Instant::now(),
         };
@@ -277,7 +277,7 @@ impl<'a> Transfer<'a> {
             && self.course.on(News::NearlyDone) == Step::AskLeave
         {
             let (job, road) = (self.line.job, self.line.road);
-            self.leave = Some(Leave::ask(road, &self.slots, job.target));
+            self.leave = Some(ClaimPermit::ask(road, &self.slots, job.target));
         }
         Ok(())
     }
@@ -362,7 +362,11 @@ impl<'a> Transfer<'a> {
 }
 
 /// Adds the requests that build a key.
-fn build(line: &mut Line<'_>, entry: &SnapshotEntry, limits: &Limits) -> Result<(), PeerError> {
+fn build(
+    line: &mut MigrationStream<'_>,
+    entry: &SnapshotEntry,
+    limits: &Limits,
+) -> Result<(), PeerError> {
     let mut result = line.select(entry.db as usize);
     key_commands::build(entry, limits, &mut |words| {
         if result.is_ok() {

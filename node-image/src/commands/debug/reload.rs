@@ -4,17 +4,17 @@
 
 use super::allowed;
 use crate::commands::{CommandError, Ctx, Outcome};
-use crate::engine::persistence::boot::{self, Over};
+use crate::engine::persistence::boot::{self, LoadTarget};
 use crate::engine::persistence::{self, save};
 
 pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     allowed(ctx)?;
-    let (mut saves, mut flushes, mut over) = (true, true, Over::Kept);
+    let (mut saves, mut flushes, mut over) = (true, true, LoadTarget::Kept);
     for word in args.get(2..).unwrap_or_default() {
         match word.to_ascii_lowercase().as_slice() {
             b"nosave" => saves = false,
             b"noflush" => flushes = false,
-            b"merge" => over = Over::Merge,
+            b"merge" => over = LoadTarget::Merge,
             _ => return Err(CommandError::SYNTAX),
         }
     }
@@ -29,7 +29,7 @@ pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comma
     if flushes {
         core.store.flush_all();
         libraries = Some(std::mem::take(&mut core.functions));
-        over = Over::Nothing;
+        over = LoadTarget::Nothing;
     }
     if let Err(error) = boot::reload_snapshot(core, over) {
         if let Some(libraries) = libraries {

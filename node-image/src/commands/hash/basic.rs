@@ -10,7 +10,7 @@ use holdfast_store::number::{IntText, parse_i64};
 
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, Ended, Missing, answer_text};
+use crate::engine::keyspace::access::{DONE, HandlerResult, Missing, answer_text};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Sets the pairs behind the key: how many fields are new.
@@ -75,21 +75,21 @@ impl Ctx<'_> {
 }
 
 /// `HSET key field value [field value...]`
-pub(super) fn hset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let new = set_pairs(ctx, args)?;
     ctx.reply.integer(new);
     DONE
 }
 
 /// `HMSET key field value [field value...]`
-pub(super) fn hmset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hmset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     set_pairs(ctx, args)?;
     ctx.reply.ok();
     DONE
 }
 
 /// `HSETNX key field value`
-pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let exists = ctx.keys().hash(args[1])?.is_some_and(|hash| hash.get(args[2]).is_some());
     if !exists {
         let over = ctx.keys().change_hash(args[1], Missing::Create, |hash, limits| {
@@ -105,7 +105,7 @@ pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HGET key field`
-pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     match keys.hash(args[1])?.and_then(|hash| hash.get(args[2])) {
         Some(value) => answer_text(reply, &value),
@@ -115,7 +115,7 @@ pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HMGET key field...`
-pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(args.len() - 2);
@@ -129,7 +129,7 @@ pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HDEL key field...`
-pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let now_ms = ctx.keys().fields_now_ms();
     let mut met_over = false;
     let removed = ctx.keys().change_hash(args[1], Missing::Skip, |hash, _| {
@@ -160,21 +160,21 @@ pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HEXISTS key field`
-pub(super) fn hexists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hexists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let exists = ctx.keys().hash(args[1])?.is_some_and(|hash| hash.get(args[2]).is_some());
     ctx.reply.integer(i64::from(exists));
     DONE
 }
 
 /// `HLEN key`
-pub(super) fn hlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let len = ctx.keys().hash(args[1])?.map_or(0, HashView::len);
     ctx.reply.integer(len as i64);
     DONE
 }
 
 /// `HSTRLEN key field`
-pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let mut keys = ctx.keys();
     let value = keys.hash(args[1])?.and_then(|hash| hash.get(args[2]));
     let len = value.map_or(0, |value| value.len());
@@ -183,7 +183,7 @@ pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HGETALL key`
-pub(super) fn hgetall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hgetall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.map(hash.map_or(0, HashView::present));
@@ -195,7 +195,7 @@ pub(super) fn hgetall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HKEYS key`
-pub(super) fn hkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(hash.map_or(0, HashView::present));
@@ -204,7 +204,7 @@ pub(super) fn hkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HVALS key`
-pub(super) fn hvals(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hvals(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(hash.map_or(0, HashView::present));
@@ -213,7 +213,7 @@ pub(super) fn hvals(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HINCRBY key field amount`
-pub(super) fn hincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, field) = (args[1], args[2]);
     let amount = integer(args[3])?;
     let number = match ctx.keys().hash(key)?.and_then(|hash| hash.get(field)) {
@@ -231,7 +231,7 @@ pub(super) fn hincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HINCRBYFLOAT key field amount`; replicas get the digits of the sum.
-pub(super) fn hincrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hincrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     const NOT_FINITE: CommandError =
         CommandError::new("ERR increment would produce NaN or Infinity");
     let (key, field) = (args[1], args[2]);

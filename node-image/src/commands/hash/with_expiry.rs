@@ -9,7 +9,7 @@ use super::expiry::{Changed, point_ms};
 use super::fields::{self, NOT_AS_MANY};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, Ended, Missing, answer_text};
+use crate::engine::keyspace::access::{DONE, HandlerResult, Missing, answer_text};
 use crate::engine::keyspace::notify::EventClass;
 
 /// What an option says about the expiry.
@@ -95,7 +95,7 @@ fn at_ms(ctx: &Ctx<'_>, expiry: Expiry<'_>) -> Result<Option<i64>, CommandError>
 }
 
 /// `HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value...`
-pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let key = args[1];
     let place = fields::find(args, 2)?;
     let options = Options::parse(args.get(2..place).unwrap_or_default(), true)?;
@@ -215,7 +215,7 @@ fn write_all(ctx: &mut Ctx<'_>, values: &[Option<Vec<u8>>]) {
 }
 
 /// `HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field...`
-pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let key = args[1];
     let place = fields::find(args, 2)?;
     let options = Options::parse(args.get(2..place).unwrap_or_default(), false)?;
@@ -266,7 +266,7 @@ pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `HGETDEL key FIELDS n field...`
-pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let key = args[1];
     let fields = fields::at(args, 2, NOT_AS_MANY)?;
     ctx.keys().hash(key)?;

@@ -9,7 +9,7 @@ use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::parse::{count, is_word, pop_many};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// An end of a sorted set.
@@ -83,7 +83,7 @@ pub(in crate::commands) fn take(
     Ok(taken)
 }
 
-fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> Ended {
+fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
     let key = args[1];
     let wanted = match args {
         [_, _] => None,
@@ -106,12 +106,12 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> Ended {
 }
 
 /// `ZPOPMIN key [count]`
-pub(super) fn zpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn zpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     pop(ctx, args, End::Min)
 }
 
 /// `ZPOPMAX key [count]`
-pub(super) fn zpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn zpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     pop(ctx, args, End::Max)
 }
 
@@ -151,7 +151,7 @@ impl<'a> PopMany<'a> {
 }
 
 /// `ZMPOP numkeys key... MIN|MAX [COUNT n]`
-pub(super) fn zmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn zmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let wish = PopMany::parse(args.get(1..).unwrap_or_default())?;
     if !wish.run(ctx)? {
         ctx.reply.null_array();

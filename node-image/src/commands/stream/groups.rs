@@ -10,7 +10,7 @@ use super::range::id_list;
 use crate::commands::client::write_help;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, Ended, Missing};
+use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 const HELP: &[&str] = &[
@@ -30,7 +30,7 @@ const HELP: &[&str] = &[
 ];
 
 /// `XGROUP HELP`
-pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Ended {
+pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
     write_help(ctx, HELP)
 }
 
@@ -98,7 +98,7 @@ fn newest(stream: Option<&Stream>, arg: &[u8]) -> Option<StreamId> {
 }
 
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]`
-pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name) = (args[2], args[3]);
     let options = Options::parse(args, true)?;
     if !options.makes_stream {
@@ -130,7 +130,7 @@ pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `XGROUP SETID key group id|$ [ENTRIESREAD n]`
-pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name) = (args[2], args[3]);
     let options = Options::parse(args, false)?;
     check(ctx, args, true)?;
@@ -153,7 +153,7 @@ pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `XGROUP DESTROY key group`
-pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name) = (args[2], args[3]);
     check(ctx, args, false)?;
     let gone = ctx.keys().change_stream(key, Missing::Skip, |s, _| s.groups.remove(name))?;
@@ -165,7 +165,7 @@ pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `XGROUP CREATECONSUMER key group consumer`
-pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name, consumer, now_ms) = (args[2], args[3], args[4], ctx.now_ms);
     check(ctx, args, true)?;
     let added = ctx.keys().change_stream(key, Missing::Skip, |stream, _| {
@@ -180,7 +180,7 @@ pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `XGROUP DELCONSUMER key group consumer`
-pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name, consumer) = (args[2], args[3], args[4]);
     check(ctx, args, true)?;
     let pending = ctx.keys().change_stream(key, Missing::Skip, |stream, _| {
@@ -195,7 +195,7 @@ pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `XACK key group id...`
-pub(super) fn xack(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn xack(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name) = (args[1], args[2]);
     if ctx.keys().stream(key)?.is_none_or(|stream| stream.groups.get(name).is_none()) {
         ctx.reply.integer(0);

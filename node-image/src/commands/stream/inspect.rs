@@ -9,7 +9,7 @@ use super::access::{no_such_group, write_entry, write_id};
 use crate::commands::client::write_help;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::access::{DONE, HandlerResult};
 
 const HELP: &[&str] = &[
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -27,7 +27,7 @@ const HELP: &[&str] = &[
 const FULL_COUNT: usize = 10;
 
 /// `XINFO HELP`
-pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Ended {
+pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
     write_help(ctx, HELP)
 }
 
@@ -52,7 +52,7 @@ fn write_entries_read(reply: &mut ReplyBuf, group: &Group) {
 }
 
 /// `XINFO GROUPS key`
-pub(super) fn groups(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn groups(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(args[2])?.ok_or(CommandError::NO_SUCH_KEY)?;
     reply.array(stream.groups.len());
@@ -75,7 +75,7 @@ pub(super) fn groups(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `XINFO CONSUMERS key group`
-pub(super) fn consumers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn consumers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name, now_ms) = (args[2], args[3], ctx.now_ms);
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(key)?.ok_or(CommandError::NO_SUCH_KEY)?;
@@ -119,7 +119,7 @@ fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, CommandError> {
 }
 
 /// `XINFO STREAM key [FULL [COUNT n]]`
-pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(args[2])?.ok_or(CommandError::NO_SUCH_KEY)?;
     let full = parse_full(args)?;

@@ -10,7 +10,7 @@ use super::ids;
 use super::range::entry_count;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, Ended};
+use crate::engine::keyspace::access::{DONE, HandlerResult};
 
 /// Which entries are listed.
 struct Filter<'a> {
@@ -100,7 +100,7 @@ fn summarise(group: &Group, reply: &mut ReplyBuf) {
 }
 
 /// `XPENDING key group [[IDLE ms] start end count [consumer]]`
-pub(super) fn xpending(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn xpending(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, name, now_ms) = (args[1], args[2], ctx.now_ms);
     if args.len() != 3 && !(6..=9).contains(&args.len()) {
         return Err(CommandError::SYNTAX);

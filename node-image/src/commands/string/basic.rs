@@ -8,7 +8,7 @@ use holdfast_store::number::IntText;
 
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
-use crate::engine::keyspace::access::{DONE, Ended, answer_text};
+use crate::engine::keyspace::access::{DONE, HandlerResult, answer_text};
 use crate::engine::keyspace::notify::EventClass;
 
 /// What an option says about the expiry.
@@ -22,16 +22,16 @@ pub(super) enum Expiry {
     /// It goes: PERSIST.
     Clear,
     /// At this time in milliseconds, of the argument at this place.
-    At(ExpiryWord, usize),
+    At(ExpiryOption, usize),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ExpiryWord {
+pub(super) struct ExpiryOption {
     unit_ms: i64,
     relative: bool,
 }
 
-impl ExpiryWord {
+impl ExpiryOption {
     const EX: Self = Self { unit_ms: 1000, relative: true };
     const PX: Self = Self { unit_ms: 1, relative: true };
     const EXAT: Self = Self { unit_ms: 1000, relative: false };
@@ -90,7 +90,7 @@ impl SetOptions {
                 options.give_old = true;
             } else if is_word(arg, "KEEPTTL") && (unsaid || options.expiry == Expiry::Keep) {
                 options.expiry = Expiry::Keep;
-            } else if let Some(word) = ExpiryWord::parse(arg)
+            } else if let Some(word) = ExpiryOption::parse(arg)
                 && unsaid
                 && at + 1 < args.len()
             {
@@ -138,7 +138,7 @@ pub(super) fn set_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> 
 }
 
 /// `SET key value [NX|XX|IFEQ old] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
-pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (key, value) = (args[1], args[2]);
     let options = SetOptions::parse(args, 3)?;
     let expiry_ms = match options.expiry {
@@ -182,7 +182,7 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `SETNX key value`
-pub(super) fn setnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn setnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let new = !ctx.keys().contains(args[1]);
     if new {
         store_string(ctx, args[1], args[2], None);
@@ -192,23 +192,23 @@ pub(super) fn setnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `SETEX key seconds value`
-pub(super) fn setex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
-    let at_ms = ExpiryWord::EX.at_ms(args[2], ctx.now_ms, "setex")?;
+pub(super) fn setex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+    let at_ms = ExpiryOption::EX.at_ms(args[2], ctx.now_ms, "setex")?;
     store_string(ctx, args[1], args[3], Some(at_ms));
     ctx.reply.ok();
     DONE
 }
 
 /// `PSETEX key milliseconds value`
-pub(super) fn psetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
-    let at_ms = ExpiryWord::PX.at_ms(args[2], ctx.now_ms, "psetex")?;
+pub(super) fn psetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+    let at_ms = ExpiryOption::PX.at_ms(args[2], ctx.now_ms, "psetex")?;
     store_string(ctx, args[1], args[3], Some(at_ms));
     ctx.reply.ok();
     DONE
 }
 
 /// `GET key`
-pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     match keys.text(args[1])? {
         Some(text) => answer_text(reply, &text),
@@ -218,14 +218,14 @@ pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `GETSET key value`
-pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     get(ctx, args)?;
     store_string(ctx, args[1], args[2], None);
     DONE
 }
 
 /// `GETDEL key`
-pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let key = args[1];
     get(ctx, args)?;
     if ctx.keys().remove(key) {
@@ -237,12 +237,12 @@ pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]`
-pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let key = args[1];
     let mut expiry = Expiry::Unsaid;
     let mut at = 2;
     while let Some(arg) = args.get(at) {
-        let said = match ExpiryWord::parse(arg).filter(|_| at + 1 < args.len()) {
+        let said = match ExpiryOption::parse(arg).filter(|_| at + 1 < args.len()) {
             Some(word) => Expiry::At(word, at + 1),
             None if is_word(arg, "PERSIST") => Expiry::Clear,
             None => return Err(CommandError::SYNTAX),
@@ -286,7 +286,7 @@ pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `MGET key...`: what is no string is answered like what is not there.
-pub(super) fn mget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn mget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let (mut keys, reply) = ctx.split();
     reply.array(args.len() - 1);
     for key in args.iter().skip(1) {
@@ -320,7 +320,7 @@ fn set_pairs<'a>(ctx: &mut Ctx<'_>, pairs: impl Iterator<Item = (&'a [u8], &'a [
 }
 
 /// `MSET key value [key value...]`
-pub(super) fn mset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn mset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let pairs = pairs(ctx, args)?;
     set_pairs(ctx, pairs);
     ctx.effect_verbatim();
@@ -329,7 +329,7 @@ pub(super) fn mset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `MSETNX key value [key value...]`: all of them, or none.
-pub(super) fn msetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn msetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     for (key, _) in pairs(ctx, args)? {
         if ctx.keys().contains(key) {
             ctx.reply.integer(0);
@@ -344,7 +344,7 @@ pub(super) fn msetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
 }
 
 /// `STRLEN key`
-pub(super) fn strlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Ended {
+pub(super) fn strlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     let len = ctx.keys().string(args[1])?.map_or(0, StringValue::len);
     ctx.reply.integer(len as i64);
     DONE

@@ -28,13 +28,13 @@ pub struct Part {
 
 /// The core's end; dropping it ends the thread.
 #[derive(Debug)]
-pub struct Ahead {
+pub struct ReadAhead {
     /// The parts, in order.
     pub parts: Receiver<Part>,
     last_file: Option<PathBuf>,
 }
 
-impl Ahead {
+impl ReadAhead {
     /// Begins to read.
     pub fn start(mut loader: Loader) -> io::Result<Self> {
         let last_file = loader.files.back().cloned();

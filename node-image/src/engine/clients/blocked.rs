@@ -7,7 +7,7 @@
 //! A touched key that somebody waits for is remembered until the unit of work is over, then the
 //! core runs waiting commands again, the oldest first. Not known here: what the commands do.
 
-mod demand;
+pub(crate) mod demand;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -16,8 +16,7 @@ use std::ops::Bound;
 use holdfast_store::stream::StreamId;
 
 use super::{Blocked, ClientId};
-
-pub(crate) use demand::Lane;
+use demand::Demand;
 
 type Key = (usize, Vec<u8>);
 
@@ -34,8 +33,8 @@ struct Queue {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
     queue: u64,
-    lane: Lane,
-    /// Only for [`Lane::Stream`].
+    lane: Demand,
+    /// Only for [`Demand::Stream`].
     reads_after: StreamId,
     arrival: u64,
 }
@@ -67,14 +66,14 @@ impl BlockedClients {
 
     /// The client waits for these lists of a database.
     pub fn add(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
-        self.insert(id, db, keys, deadline_ms, |_| (Lane::List, StreamId::MIN));
+        self.insert(id, db, keys, deadline_ms, |_| (Demand::List, StreamId::MIN));
     }
 
     /// The client waits for what this command needs.
     pub fn add_command(&mut self, id: ClientId, blocked: &Blocked) {
-        let (lane, block) = (Lane::of(blocked), &blocked.block);
+        let (lane, block) = (Demand::of(blocked), &blocked.block);
         self.insert(id, blocked.db, &block.keys, block.deadline_ms, |index| {
-            let after = (lane == Lane::Stream).then(|| demand::read_position(blocked, index));
+            let after = (lane == Demand::Stream).then(|| demand::read_position(blocked, index));
             (lane.clone(), after.flatten().unwrap_or_default())
         });
     }
@@ -85,7 +84,7 @@ impl BlockedClients {
         db: usize,
         keys: &[Vec<u8>],
         deadline_ms: Option<i64>,
-        needs: impl Fn(usize) -> (Lane, StreamId),
+        needs: impl Fn(usize) -> (Demand, StreamId),
     ) {
         let mut positions = Vec::with_capacity(keys.len());
         for (index, key) in keys.iter().enumerate() {
@@ -158,13 +157,13 @@ impl BlockedClients {
     pub(crate) fn waiters_of(
         &self,
         key: &Key,
-        after: Option<Lane>,
-    ) -> impl Iterator<Item = (&Lane, ClientId)> {
+        after: Option<Demand>,
+    ) -> impl Iterator<Item = (&Demand, ClientId)> {
         // No queue has the number 0.
         let queue = self.queues.get(key).map_or(0, |queue| queue.number);
         let start = match after {
             Some(lane) => Position { queue, lane, reads_after: StreamId::MAX, arrival: u64::MAX },
-            None => Position { queue, lane: Lane::List, reads_after: StreamId::MIN, arrival: 0 },
+            None => Position { queue, lane: Demand::List, reads_after: StreamId::MIN, arrival: 0 },
         };
         let rest = self.waiters.range((Bound::Excluded(start), Bound::Unbounded));
         rest.take_while(move |(at, _)| at.queue == queue).map(|(at, id)| (&at.lane, *id))

@@ -6,7 +6,7 @@
 
 /// What a pause stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stops {
+pub enum PauseMode {
     /// Commands that may write.
     Writes,
     /// All commands.
@@ -16,7 +16,7 @@ pub enum Stops {
 /// The pauses in force.
 #[derive(Debug, Default)]
 pub struct Pauses {
-    by_client: Option<(Stops, i64)>,
+    by_client: Option<(PauseMode, i64)>,
     by_cluster: Option<i64>,
     hands_over: bool,
     by_lease: bool,
@@ -26,7 +26,7 @@ pub struct Pauses {
 
 impl Pauses {
     /// CLIENT PAUSE. A pause in force is only ever made longer and stronger by another one.
-    pub fn pause(&mut self, stops: Stops, until_ms: i64, now_ms: i64) {
+    pub fn pause(&mut self, stops: PauseMode, until_ms: i64, now_ms: i64) {
         let (old_stops, old_until) =
             self.by_client.filter(|(_, until)| *until > now_ms).unwrap_or((stops, until_ms));
         self.by_client = Some((stops.max(old_stops), until_ms.max(old_until)));
@@ -68,11 +68,11 @@ impl Pauses {
     }
 
     /// What is stopped now.
-    pub fn stops(&self, now_ms: i64) -> Option<Stops> {
+    pub fn stops(&self, now_ms: i64) -> Option<PauseMode> {
         let client = self.by_client.filter(|(_, until)| *until > now_ms).map(|(stops, _)| stops);
-        let cluster = self.by_cluster.filter(|until| *until > now_ms).map(|_| Stops::Writes);
+        let cluster = self.by_cluster.filter(|until| *until > now_ms).map(|_| PauseMode::Writes);
         let is_stopped = self.by_lease || self.by_failover || self.for_good;
-        let other = is_stopped.then_some(Stops::Writes);
+        let other = is_stopped.then_some(PauseMode::Writes);
         client.max(cluster).max(other)
     }
 
@@ -94,21 +94,21 @@ mod tests {
     #[test]
     fn a_pause_is_never_shortened_or_weakened_by_another() {
         let mut pauses = Pauses::default();
-        pauses.pause(Stops::All, 100, 0);
-        pauses.pause(Stops::Writes, 50, 0);
-        assert_eq!(pauses.stops(60), Some(Stops::All));
+        pauses.pause(PauseMode::All, 100, 0);
+        pauses.pause(PauseMode::Writes, 50, 0);
+        assert_eq!(pauses.stops(60), Some(PauseMode::All));
         assert_eq!(pauses.stops(100), None);
-        pauses.pause(Stops::Writes, 200, 150);
-        assert_eq!(pauses.stops(160), Some(Stops::Writes));
+        pauses.pause(PauseMode::Writes, 200, 150);
+        assert_eq!(pauses.stops(160), Some(PauseMode::Writes));
     }
 
     #[test]
     fn the_clusters_pause_outlives_unpause() {
         let mut pauses = Pauses::default();
-        pauses.pause(Stops::All, 100, 0);
+        pauses.pause(PauseMode::All, 100, 0);
         pauses.set_cluster(Some(80));
         pauses.unpause();
-        assert_eq!(pauses.stops(10), Some(Stops::Writes));
+        assert_eq!(pauses.stops(10), Some(PauseMode::Writes));
         assert_eq!(pauses.stops(80), None);
     }
 }

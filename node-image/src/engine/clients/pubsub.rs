@@ -23,7 +23,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::{ClientId, output_limit};
 use crate::engine::core::Core;
-use crate::messages::pubsub::Bags;
+use crate::messages::pubsub::Batches;
 
 type Listeners = BTreeSet<ClientId>;
 
@@ -133,7 +133,7 @@ pub struct PubSub {
     patterns: BTreeMap<Vec<u8>, Listeners>,
     shard: BTreeMap<Slot, BTreeMap<Vec<u8>, Listeners>>,
     /// Messages on their way to and from other nodes.
-    pub(crate) bags: Bags,
+    pub(crate) bags: Batches,
 }
 
 impl PubSub {

@@ -6,10 +6,10 @@ use holdfast_cluster::{Access, Presence, Route};
 use holdfast_wire::resp::Protocol;
 use holdfast_wire::slot::{Slot, key_slot};
 
-use super::command_table::CommandTable;
+use super::command_table::{self, CommandTable};
 use super::spec::{Command, Flags, KeyUse};
-use super::{backpressure, command_table, keys, script_flags};
-use crate::engine::clients::pause::Stops;
+use super::{backpressure, keys, script_flags};
+use crate::engine::clients::pause::PauseMode;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::keyspace::eviction;
@@ -186,8 +186,8 @@ pub(super) fn admit(core: &mut Core, id: ClientId, args: &[&[u8]], asking: bool)
     }
     let paused = match core.pauses.stops(core.now_ms) {
         None => false,
-        Some(Stops::Writes) => writes || some_have & Flags::MAY_REPLICATE.0 != 0,
-        Some(Stops::All) => true,
+        Some(PauseMode::Writes) => writes || some_have & Flags::MAY_REPLICATE.0 != 0,
+        Some(PauseMode::All) => true,
     };
     if (paused && !comes_through_pauses(core, id, command))
         || backpressure::must_wait(core, id, command, args)
@@ -308,7 +308,7 @@ fn route(
     if client.kind.is_own() {
         return Ok(first_slot(command, args));
     }
-    let mut wanted = Wanted::default();
+    let mut wanted = RequestKeys::default();
     match (&client.multi, is_exec) {
         (Some(multi), true) => {
             for (command, args) in &multi.queued {
@@ -370,12 +370,12 @@ fn redirect(core: &Core, client: &Client, flags: Flags) -> Option<CommandError> 
 
 /// The slot and the number of a request's keys.
 #[derive(Default)]
-struct Wanted {
+struct RequestKeys {
     slot: Option<Slot>,
     count: usize,
 }
 
-impl Wanted {
+impl RequestKeys {
     fn add(&mut self, command: &Command, args: &[&[u8]]) -> Result<(), CommandError> {
         let mut crosses = false;
         keys::visit(command, args, |at, _| {

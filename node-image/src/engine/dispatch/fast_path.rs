@@ -29,7 +29,7 @@ use crate::engine::keyspace::eviction;
 use crate::engine::persistence::{self, snapshot};
 
 /// What is known about the way of one client's pipeline.
-pub(super) struct Lane {
+pub(super) struct FastPath {
     state: State,
     /// The client's database.
     db: usize,
@@ -62,10 +62,10 @@ pub(super) enum Passed {
     Look,
 }
 
-impl Lane {
+impl FastPath {
     /// Nothing is known yet.
     pub(super) fn new() -> Self {
-        Lane {
+        FastPath {
             state: State::Unknown,
             db: 0,
             own: None,
@@ -127,7 +127,7 @@ impl Lane {
             && !snapshot::is_crowded(core)
             && has_memory(core, command, reply)
             && !backpressure::must_copy(core, self.db, command, args);
-        let slot = if is_free { self.slot_of(core, command, args) } else { Err(NotUsual) };
+        let slot = if is_free { self.slot_of(core, command, args) } else { Err(NeedsSlowPath) };
         let Ok(slot) = slot else {
             self.tell_last(core, id);
             return Passed::No;
@@ -144,8 +144,8 @@ impl Lane {
         core: &mut Core,
         command: &Command,
         args: &[&[u8]],
-    ) -> Result<Option<Slot>, NotUsual> {
-        let first = command.first_key().and_then(|at| args.get(at)).ok_or(NotUsual)?;
+    ) -> Result<Option<Slot>, NeedsSlowPath> {
+        let first = command.first_key().and_then(|at| args.get(at)).ok_or(NeedsSlowPath)?;
         let Some(slot) = core.store.attend(first) else { return Ok(None) };
         let routing = &core.routing;
         let mut is_here = self.own.is_some()
@@ -154,7 +154,7 @@ impl Lane {
         if is_here && !command.has_one_key() {
             is_here = self.are_in(core, slot, command, args);
         }
-        if is_here { Ok(Some(slot)) } else { Err(NotUsual) }
+        if is_here { Ok(Some(slot)) } else { Err(NeedsSlowPath) }
     }
 
     /// Whether all keys of a request are in a slot; if they are few, they come into the cache.
@@ -238,7 +238,7 @@ fn has_memory(core: &mut Core, command: &Command, reply: &mut ReplyBuf) -> bool 
 }
 
 /// The request has to be looked at with care.
-struct NotUsual;
+struct NeedsSlowPath;
 
 /// Whether the node is in a state in which plain commands of ordinary clients just run.
 fn is_quiet(core: &Core, client: &Client) -> bool {

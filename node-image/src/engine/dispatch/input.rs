@@ -5,7 +5,7 @@
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::resp::request::{Ahead, Limits, Parser, Step};
 
-use super::fast_path::{Lane, Passed};
+use super::fast_path::{FastPath, Passed};
 use super::{Ran, checks, close_reply, open_reply, prefetch, run_request};
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId, ClientKind};
@@ -66,7 +66,7 @@ fn run_input(core: &mut Core, id: ClientId) -> bool {
         at: start,
         reply,
         ahead: std::mem::take(&mut core.read_ahead),
-        lane: Lane::new(),
+        lane: FastPath::new(),
     };
     let more = batch.run(core);
     batch.lane.leave(core, id);
@@ -91,7 +91,7 @@ struct Batch<'a> {
     at: usize,
     reply: ReplyBuf,
     ahead: Ahead,
-    lane: Lane,
+    lane: FastPath,
 }
 
 impl Batch<'_> {

@@ -14,7 +14,7 @@ use super::context::{Origin, Outcome};
 use super::{Call, close_reply, open_reply, run, write_timeout_reply};
 use crate::engine::acl;
 use crate::engine::clients::ClientId;
-use crate::engine::clients::blocked::Lane;
+use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::core::Core;
 use crate::messages::reply::CommandError;
 
@@ -41,14 +41,14 @@ pub fn serve_touched(core: &mut Core) {
 }
 
 /// Offers a key to the first client of a lane. True when the client waits no longer.
-fn serve(core: &mut Core, id: ClientId, lane: &Lane, (db, key): &(usize, Vec<u8>)) -> bool {
+fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u8>)) -> bool {
     let value = core.store.get_quietly(*db, key, core.now_ms);
     let is_absent = value.is_none();
     // Run for an empty key, a command could take from another of its keys, out of turn.
     let is_worth_running = match lane {
-        Lane::List => matches!(value, Some(Value::List(_))),
-        Lane::SortedSet => matches!(value, Some(Value::SortedSet(_))),
-        Lane::Stream | Lane::Group(_) => true,
+        Demand::List => matches!(value, Some(Value::List(_))),
+        Demand::SortedSet => matches!(value, Some(Value::SortedSet(_))),
+        Demand::Stream | Demand::Group(_) => true,
     };
     // The key may have expired just now.
     core.end_unit();

@@ -23,7 +23,7 @@ use crate::engine::core::Core;
 
 /// What the core keeps about it.
 #[derive(Debug, Default)]
-pub struct Waiting {
+pub struct LeaseState {
     /// Writes are acknowledged by leave alone, as far as the core has heard.
     is_needed: bool,
     /// Clients whose replies must not go out before there is leave again.

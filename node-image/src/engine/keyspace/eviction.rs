@@ -36,7 +36,7 @@ const OWED_TIMES_NEAR_LIMIT: usize = 16;
 
 /// How making room ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Room {
+enum EvictionResult {
     /// There is room.
     Enough,
     /// There is not yet; it goes on in the next turn.
@@ -95,10 +95,10 @@ fn make_room(core: &mut Core) {
     let is_over = surplus > 0 && core.memory.limit > 0;
     note_excess(core, is_over);
     let room = if !is_over || !may_remove(core) {
-        Room::Enough
+        EvictionResult::Enough
     } else if snapshot::is_crowded(core) {
         // What goes now would be kept for the snapshot all the same.
-        Room::HeldUp
+        EvictionResult::HeldUp
     } else {
         let began = Instant::now();
         let room = if reduction > 0 {
@@ -110,9 +110,9 @@ fn make_room(core: &mut Core) {
         core.latency.note(Event::EvictionCycle, core.now_ms, began.elapsed());
         room
     };
-    core.memory.is_short = room == Room::None;
-    core.memory.is_held_up = room == Room::HeldUp;
-    core.memory.is_making_room = room == Room::Making;
+    core.memory.is_short = room == EvictionResult::None;
+    core.memory.is_held_up = room == EvictionResult::HeldUp;
+    core.memory.is_making_room = room == EvictionResult::Making;
     core.end_unit();
 }
 
@@ -144,12 +144,12 @@ fn held_bytes(core: &Core) -> usize {
 
 /// What exceeds `maxmemory` goes as usual. For the reduction at most `owed` bytes or the quota go,
 /// a step at a time, so that the next sample can end it: the excess may have been brief.
-fn remove_near_limit(core: &mut Core, owed: usize, began: Instant) -> Room {
+fn remove_near_limit(core: &mut Core, owed: usize, began: Instant) -> EvictionResult {
     let mut allowed = owed.max(core.memory.resident.take_quota());
     let step = resident::step(core).unwrap_or(usize::MAX);
     let mut goal = core.counted_bytes().saturating_sub(core.memory.limit);
     if goal == 0 && allowed == 0 {
-        return if core.memory.is_short { Room::None } else { Room::Enough };
+        return if core.memory.is_short { EvictionResult::None } else { EvictionResult::Enough };
     }
     loop {
         if goal > 0 {
@@ -157,7 +157,7 @@ fn remove_near_limit(core: &mut Core, owed: usize, began: Instant) -> Room {
             let room = remove_some(core, goal, allowed, began);
             let freed = held.saturating_sub(held_bytes(core));
             resident::note_evicted(core, freed);
-            if room != Room::Enough {
+            if room != EvictionResult::Enough {
                 return room;
             }
             allowed = allowed.saturating_sub(freed);
@@ -165,38 +165,38 @@ fn remove_near_limit(core: &mut Core, owed: usize, began: Instant) -> Room {
         let limit = core.memory.limit.saturating_sub(core.memory.resident.reduction());
         goal = core.counted_bytes().saturating_sub(limit).min(allowed).min(step);
         if goal == 0 {
-            return Room::Enough;
+            return EvictionResult::Enough;
         }
     }
 }
 
 /// The goal is set once: what the DELs themselves cost, in messages to those who track keys, must
 /// not make more keys go. The time limit applies once `owed` bytes are freed.
-fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> Room {
+fn remove_some(core: &mut Core, surplus: usize, owed: usize, began: Instant) -> EvictionResult {
     let held = held_bytes(core);
     for step in 1_usize.. {
         if core.store.has_buried() {
             core.store.reclaim(PIECES);
         } else if !lost_slots::make_room(core) {
-            let Some(policy) = core.memory.policy else { return Room::None };
+            let Some(policy) = core.memory.policy else { return EvictionResult::None };
             match core.store.victim(policy, core.now_ms) {
                 Victim::Key(db, key) if remove(core, db, &key) => {}
                 // What is on its way to another node may be all there is: others must come first.
-                Victim::Key(..) => return Room::Waiting,
+                Victim::Key(..) => return EvictionResult::Waiting,
                 Victim::NotYet => {}
-                Victim::Nobody => return Room::None,
+                Victim::Nobody => return EvictionResult::None,
             }
         }
         let freed = held.saturating_sub(held_bytes(core));
         if freed >= surplus {
-            return Room::Enough;
+            return EvictionResult::Enough;
         }
         let is_time = freed >= owed && step.is_multiple_of(STEPS);
         if is_time && core.memory.patience.is_some_and(|patience| began.elapsed() > patience) {
-            return Room::Making;
+            return EvictionResult::Making;
         }
     }
-    Room::Making
+    EvictionResult::Making
 }
 
 /// False when the key must stay for now.

@@ -41,7 +41,7 @@ type Promises = BTreeMap<NodeId, Leaving>;
 
 /// What was said last: by this node, or to it.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct Announcement {
     slots: SlotSet,
     promises: Promises,
     /// When this node said it.
@@ -52,7 +52,7 @@ pub(crate) struct Told {
     to: Vec<ClientId>,
 }
 
-impl Told {
+impl Announcement {
     /// Slots whose keys are strays.
     pub(super) fn slots(&self) -> &SlotSet {
         &self.slots
@@ -90,7 +90,7 @@ pub(super) fn tell(core: &mut Core) {
         core.log.append_raw(EntryKind::Filler, 0, None, &encode(&words));
     }
     let until = core.log.end();
-    core.migrations.told = Told { slots: strays, promises, said_ms: now_ms, until, to };
+    core.migrations.told = Announcement { slots: strays, promises, said_ms: now_ms, until, to };
 }
 
 /// Whether the replicas know that these slots may be claimed. One that is alive and does not get

@@ -35,7 +35,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
-use crate::engine::time_budget::Pace;
+use crate::engine::time_budget::TimeBudget;
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
 use crate::messages::migration::{ExportChunk, Libraries};
@@ -77,7 +77,7 @@ struct Export {
 #[derive(Debug, Default)]
 pub struct Exports {
     running: BTreeMap<u64, Export>,
-    pace: Pace,
+    pace: TimeBudget,
     /// Slots that are closed by what a former life of this node has promised. There are none as a
     /// rule, and each command asks: to look at all bits of a set cost it a twentieth of its time.
     held: Option<SlotSet>,

@@ -35,7 +35,7 @@ use holdfast_wire::resp::request::Parser;
 use holdfast_wire::slot::SlotSet;
 
 use super::{announcements, lost_slots};
-use crate::cluster_bus::migration::stream::{GENTLY, Place, RESUME_FOR};
+use crate::cluster_bus::migration::stream::{GENTLY, RESUME_FOR, StreamPosition};
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch::Stream;
@@ -82,7 +82,7 @@ struct Import {
     /// The connection has ended.
     is_cut_off: bool,
     /// How far the stream has run; none when it cannot be resumed.
-    place: Option<Place>,
+    place: Option<StreamPosition>,
     /// Until when it waits for another connection.
     waits_until_ms: Option<i64>,
     /// When this node last answered anybody but sources and replicas.
@@ -172,7 +172,7 @@ pub(crate) fn begin(
         arrival,
         wanted: None,
         is_cut_off: false,
-        place: name.map(|_| Place::default()),
+        place: name.map(|_| StreamPosition::default()),
         waits_until_ms: None,
         served_ms: core.now_ms,
     };
@@ -205,7 +205,11 @@ pub(crate) fn feed(
 }
 
 /// RESUME: tells where the stream stands. Nothing more is taken from the former connection.
-pub(crate) fn resume(core: &mut Core, client: ClientId, job: &[u8]) -> Result<Place, CommandError> {
+pub(crate) fn resume(
+    core: &mut Core,
+    client: ClientId,
+    job: &[u8],
+) -> Result<StreamPosition, CommandError> {
     let imports = &mut core.migrations.imports;
     let is_free = imports.of(client).is_none();
     let named = imports.0.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);

@@ -27,7 +27,7 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// What one MIGRATE moves, and how.
 #[derive(Debug)]
-pub(crate) struct Freight {
+pub(crate) struct MigrateRequest {
     /// Certificates, where nodes speak TLS to each other.
     pub(crate) contexts: Option<Arc<Contexts>>,
     /// Number of the lock on the keys.
@@ -50,14 +50,14 @@ pub(crate) struct Freight {
 
 /// Connections that are kept, and the number of threads.
 #[derive(Default)]
-pub(crate) struct Movers {
+pub(crate) struct KeyMovers {
     kept: HashMap<Target, (Peer, Instant)>,
     running: usize,
 }
 
-impl Movers {
+impl KeyMovers {
     /// Sends the freight on its way; answered by [`KeyRequest::Delivered`], whatever happens.
-    pub(crate) fn send(&mut self, freight: Freight, to_core: Outbox<ToCore>) {
+    pub(crate) fn send(&mut self, freight: MigrateRequest, to_core: Outbox<ToCore>) {
         let (lock, token) = (freight.lock, freight.token);
         let kept = self.kept.remove(&freight.target).map(|(peer, _)| peer);
         let answer = to_core.clone();
@@ -100,7 +100,7 @@ impl Movers {
     }
 }
 
-fn deliver(freight: Freight, kept: Option<Peer>, to_core: &Outbox<ToCore>) {
+fn deliver(freight: MigrateRequest, kept: Option<Peer>, to_core: &Outbox<ToCore>) {
     let mut arrived = Vec::new();
     let mut peer = None;
     let outcome = connect(&freight, kept).and_then(|connected| {
@@ -133,7 +133,7 @@ fn deliver(freight: Freight, kept: Option<Peer>, to_core: &Outbox<ToCore>) {
 }
 
 /// A connection that was kept and still answers, or a new one.
-fn connect(freight: &Freight, kept: Option<Peer>) -> Result<Peer, PeerError> {
+fn connect(freight: &MigrateRequest, kept: Option<Peer>) -> Result<Peer, PeerError> {
     if let Some(mut peer) = kept {
         peer.set_patience(freight.timeout);
         // A password may have been changed since: it is said anew with each MIGRATE.

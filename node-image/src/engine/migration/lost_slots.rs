@@ -18,7 +18,7 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::engine::core::Core;
-use crate::engine::time_budget::{Pace, has_few_processors};
+use crate::engine::time_budget::{TimeBudget, has_few_processors};
 
 /// Time for deleting in a turn in which nobody waits for a reply.
 const IDLE_BUDGET: Duration = Duration::from_micros(500);
@@ -31,18 +31,18 @@ const KEYS_FOR_ROOM: usize = 4;
 
 /// Slots whose keys are still to be deleted.
 #[derive(Debug, Default)]
-pub struct Lost {
+pub struct LostSlots {
     slots: SlotSet,
     /// The lowest of them: each turn and each eviction asks, and must not search all bits.
     first: Option<Slot>,
     deleted: u64,
-    pace: Pace,
+    pace: TimeBudget,
     allowance: Allowance,
     /// Some of the slots are to come back: the rate does not count.
     is_awaited: bool,
 }
 
-impl Lost {
+impl LostSlots {
     /// True when there is nothing to do.
     pub fn is_empty(&self) -> bool {
         self.first.is_none()
@@ -123,7 +123,7 @@ pub(super) fn wants_turn(core: &Core) -> bool {
 
 /// This node follows another from now on, which says what is to be deleted.
 pub(crate) fn forget(core: &mut Core) {
-    core.migrations.lost = Lost::default();
+    core.migrations.lost = LostSlots::default();
 }
 
 /// A new routing is about to count: slots that may be filled again are emptied first.

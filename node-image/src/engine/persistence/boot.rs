@@ -20,7 +20,7 @@ use holdfast_store::store::LOOK_AHEAD_MAX;
 use super::{data_marker, held_output, names, save};
 use crate::config::Name;
 use crate::disk::aof_files::{self, AofError, AofSet};
-use crate::disk::load::read_ahead::{Ahead, Part};
+use crate::disk::load::read_ahead::{Part, ReadAhead};
 use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader, LogEnd};
 use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
@@ -48,7 +48,7 @@ pub(crate) struct Boot {
 
 /// What the data that is read meets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Over {
+pub(crate) enum LoadTarget {
     /// Nothing.
     Nothing,
     /// Data that stays: a name that both have is an error.
@@ -90,7 +90,7 @@ pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), Boot
     let found = loader.is_some();
     let loader = loader.unwrap_or_else(|| Loader::of(VecDeque::new(), options(core)));
     core.persistence.boot.is_loading = true;
-    let mut end = read(core, loader, Over::Nothing, turn)?;
+    let mut end = read(core, loader, LoadTarget::Nothing, turn)?;
     if core.exit_code.is_some() {
         return Ok(());
     }
@@ -136,7 +136,7 @@ fn options(core: &Core) -> LoadOptions {
 }
 
 /// Reads the snapshot file in one go (DEBUG RELOAD), over what is in the store.
-pub(crate) fn reload_snapshot(core: &mut Core, over: Over) -> Result<(), BootError> {
+pub(crate) fn reload_snapshot(core: &mut Core, over: LoadTarget) -> Result<(), BootError> {
     let path = snapshot_path(&core.config);
     let loader = Loader::of_snapshot(path, core.store.limits());
     read(core, loader, over, &mut |_| {}).map(drop)
@@ -152,7 +152,7 @@ pub(super) fn reload_set(core: &mut Core) -> Result<(), BootError> {
     }
     let options = LoadOptions { cut_torn_tail: false, limits: core.store.limits() };
     let loader = Loader::of_set(&names, &manifest, options);
-    read(core, loader, Over::Nothing, &mut |_| {}).map(drop)
+    read(core, loader, LoadTarget::Nothing, &mut |_| {}).map(drop)
 }
 
 /// True until the start has read its data.
@@ -164,11 +164,11 @@ pub(crate) fn is_loading(core: &Core) -> bool {
 fn read(
     core: &mut Core,
     loader: Loader,
-    over: Over,
+    over: LoadTarget,
     turn: &mut dyn FnMut(&mut Core),
 ) -> Result<Option<LogEnd>, BootError> {
     let failed = |why: String| BootError::Content(format!("failed to read the files: {why}"));
-    let ahead = Ahead::start(loader).map_err(|error| failed(error.to_string()))?;
+    let ahead = ReadAhead::start(loader).map_err(|error| failed(error.to_string()))?;
     let mut turned = Instant::now();
     loop {
         let part = match ahead.parts.recv_timeout(TURN_BUDGET) {
@@ -226,7 +226,7 @@ fn advice(place: Option<(&Path, u64)>) -> String {
     )
 }
 
-fn take(core: &mut Core, loaded: Loaded, over: Over) -> Result<(), String> {
+fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String> {
     let delay_us = core.config.int(Name::KeyLoadDelay).max(0) as u64;
     if delay_us > 0 {
         std::thread::sleep(Duration::from_micros(delay_us));
@@ -237,7 +237,7 @@ fn take(core: &mut Core, loaded: Loaded, over: Over) -> Result<(), String> {
             if db >= core.store.config().databases {
                 return Err(format!("the data has a database {db}, this node has not"));
             }
-            if over == Over::Kept && core.store.contains(db, &key, core.now_ms) {
+            if over == LoadTarget::Kept && core.store.contains(db, &key, core.now_ms) {
                 return Err(format!("there is a key '{}' already", key.escape_ascii()));
             }
             if expires_at_ms.is_some_and(|at_ms| at_ms < core.now_ms as u64) && is_primary(core) {
@@ -262,7 +262,8 @@ fn take(core: &mut Core, loaded: Loaded, over: Over) -> Result<(), String> {
             })?;
         }
         Loaded::Libraries(sources) => {
-            let existing = if over == Over::Merge { Existing::Replace } else { Existing::Keep };
+            let existing =
+                if over == LoadTarget::Merge { Existing::Replace } else { Existing::Keep };
             let loaded = core.functions.put(&core.config, &sources, existing, Origin::Load);
             loaded.map_err(|error| {
                 format!("a library of functions cannot be loaded: {}", error.as_str())

@@ -30,7 +30,7 @@ enum State {
 
 /// What the core knows of the mark.
 #[derive(Debug, Default)]
-pub struct Mark {
+pub struct DataMarker {
     state: State,
     /// Data was here in this life of the process, so that being empty now is no loss.
     lived: bool,
@@ -38,7 +38,7 @@ pub struct Mark {
     retry_at_ms: i64,
 }
 
-impl Mark {
+impl DataMarker {
     /// The start found the mark, or did not.
     pub(crate) fn begin(&mut self, set: bool, loaded: bool) {
         self.state = if set { State::Set } else { State::Unset };

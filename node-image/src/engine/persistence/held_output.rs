@@ -35,7 +35,7 @@ const STALLED_MS: i64 = 5000;
 
 /// What waits, and for what.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HeldOutput {
     /// Turns that have ended. The running one has the next number.
     ended: u64,
     released: u64,

@@ -15,7 +15,7 @@ use holdfast_store::CutFilter;
 use super::snapshot::{self, Parts, Purpose};
 use crate::base::durable;
 use crate::config::{Config, Name};
-use crate::disk::encoder::{Pace, Target};
+use crate::disk::encoder::{KeyDelay, Target};
 use crate::disk::{ToDisk, path_in_dir, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::replication;
@@ -165,7 +165,7 @@ pub fn save_now(core: &mut Core) -> Result<(), String> {
 fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
     let head = snapshot::head(core, Vec::new());
-    let pace = Pace::new(Arc::clone(&core.shared));
+    let pace = KeyDelay::new(Arc::clone(&core.shared));
     let mut writer = head.writer();
     let usage_of = snapshot::usage_of(core);
     let cut = core.store.begin_cut(CutFilter::All);

@@ -18,7 +18,7 @@ use super::save::Save;
 use crate::base::clock::thread_time;
 use crate::base::latency_event::Event;
 use crate::config::Name;
-use crate::disk::encoder::{Encoder, Head, Pace, Target};
+use crate::disk::encoder::{Encoder, Head, KeyDelay, Target};
 use crate::disk::snapshot_format::Plain;
 use crate::engine::core::Core;
 use crate::engine::stats::latency::Stopwatch;
@@ -88,7 +88,7 @@ struct Running {
 pub struct Snapshots {
     running: Vec<Running>,
     begun: u64,
-    share: time_budget::Pace,
+    share: time_budget::TimeBudget,
     /// The last turn had no time for all that could be done.
     has_more: bool,
     /// One has had no slice yet.
@@ -191,7 +191,7 @@ pub fn begin(
     if !parts.functions {
         head.libraries.clear();
     }
-    let pace = Pace::new(Arc::clone(&core.shared));
+    let pace = KeyDelay::new(Arc::clone(&core.shared));
     let processors = match purpose {
         Purpose::Rewrite { .. } => Name::AofRewriteCpulist,
         Purpose::Save(_) | Purpose::Sync => Name::BgsaveCpulist,

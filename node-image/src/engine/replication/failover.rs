@@ -17,7 +17,7 @@ use crate::messages::reply::CommandError;
 
 /// What FAILOVER asks for.
 #[derive(Debug)]
-pub struct Order {
+pub struct FailoverRequest {
     /// The replica that is to take over, by host and port; else the first that has everything.
     pub target: Option<(String, u16)>,
     /// How long it may take the replica to get there.
@@ -29,14 +29,14 @@ pub struct Order {
 /// A failover under way.
 #[derive(Debug)]
 pub struct Failover {
-    order: Order,
+    order: FailoverRequest,
     until_ms: Option<i64>,
     /// The target is being asked to take over.
     asks: bool,
 }
 
 /// Begins one, or says why not.
-pub fn begin(core: &mut Core, order: Order) -> Result<(), CommandError> {
+pub fn begin(core: &mut Core, order: FailoverRequest) -> Result<(), CommandError> {
     if core.replication.failover.is_some() {
         return Err(CommandError::new("ERR FAILOVER already in progress."));
     }

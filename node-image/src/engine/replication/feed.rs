@@ -98,7 +98,7 @@ pub struct Feed {
     pub(super) file_runs: u64,
     /// The node ends, and its log has ended here.
     pub(super) closed_at: Option<u64>,
-    pub(super) fields: field_expiry::Fields,
+    pub(super) fields: field_expiry::FieldExpiry,
 }
 
 impl Feed {

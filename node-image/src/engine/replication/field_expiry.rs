@@ -16,14 +16,14 @@ use crate::engine::persistence;
 
 /// What the stream says of such fields.
 #[derive(Debug, Default)]
-pub(super) struct Fields {
+pub(super) struct FieldExpiry {
     /// Perhaps something, since the last turn ended.
     is_said: bool,
     /// Nothing behind this offset, unless there are such fields now.
     until: u64,
 }
 
-impl Fields {
+impl FieldExpiry {
     pub(super) fn note(&mut self) {
         self.is_said = true;
     }

@@ -17,13 +17,13 @@ use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
 
 #[derive(Debug)]
-pub(super) struct Greeting {
+pub(super) struct HandshakeStep {
     pub(super) request: Vec<u8>,
-    pub(super) kind: GreetingKind,
+    pub(super) kind: StepKind,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum GreetingKind {
+pub(super) enum StepKind {
     Ping,
     Auth,
     /// The second try, with the peers' password.
@@ -33,34 +33,34 @@ pub(super) enum GreetingKind {
 }
 
 /// What a replica says before it asks, in order; each is answered by a line.
-pub(super) fn greetings(core: &Core) -> VecDeque<Greeting> {
+pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
     let config = &core.config;
     let mut all = VecDeque::new();
     let mut say = |kind, words: &[&str]| {
-        all.push_back(Greeting { request: encode(words), kind });
+        all.push_back(HandshakeStep { request: encode(words), kind });
     };
-    say(GreetingKind::Ping, &["PING"]);
+    say(StepKind::Ping, &["PING"]);
     let (user, password) = (config.text(Name::Masteruser), config.text(Name::Masterauth));
     match (user, password) {
         (_, "") => {}
-        ("", password) => say(GreetingKind::Auth, &["AUTH", password]),
-        (user, password) => say(GreetingKind::Auth, &["AUTH", user, password]),
+        ("", password) => say(StepKind::Auth, &["AUTH", password]),
+        (user, password) => say(StepKind::Auth, &["AUTH", user, password]),
     }
     let port = match config.int(Name::ReplicaAnnouncePort) {
         0 => config.int(Name::Port),
         port => port,
     };
     let ip = config.text(Name::ReplicaAnnounceIp);
-    say(GreetingKind::Optional, &["REPLCONF", "listening-port", &port.to_string()]);
+    say(StepKind::Optional, &["REPLCONF", "listening-port", &port.to_string()]);
     if !ip.is_empty() {
-        say(GreetingKind::Optional, &["REPLCONF", "ip-address", ip]);
+        say(StepKind::Optional, &["REPLCONF", "ip-address", ip]);
     }
-    say(GreetingKind::Optional, &["REPLCONF", "capa", "eof", "capa", "psync2"]);
+    say(StepKind::Optional, &["REPLCONF", "capa", "eof", "capa", "psync2"]);
     // A Valkey takes it as the version of its own kind, and writes what such a replica can hold.
-    say(GreetingKind::Optional, &["REPLCONF", "version", crate::VALKEY_VERSION]);
+    say(StepKind::Optional, &["REPLCONF", "version", crate::VALKEY_VERSION]);
     if core.is_cluster() {
         let id = core.routing.my_id.to_string();
-        say(GreetingKind::Optional, &["REPLCONF", "holdfast-node-id", &id]);
+        say(StepKind::Optional, &["REPLCONF", "holdfast-node-id", &id]);
     }
     all
 }
@@ -71,7 +71,7 @@ pub(super) fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
     let kind = left.pop_front().map(|greeting| greeting.kind);
     let text = line.escape_ascii();
     match kind {
-        Some(GreetingKind::Ping) => {
+        Some(StepKind::Ping) => {
             // One that cannot save needs a replica more than others.
             let fine =
                 [&b"+"[..], b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-MISCONF"];
@@ -79,12 +79,12 @@ pub(super) fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
                 return Err(format!("the primary answers PING by '{text}'"));
             }
         }
-        Some(kind @ (GreetingKind::Auth | GreetingKind::PeerAuth)) if line.starts_with(b"-") => {
+        Some(kind @ (StepKind::Auth | StepKind::PeerAuth)) if line.starts_with(b"-") => {
             let second = peer_password(&core.config, core.now_ms);
-            let second = second.filter(|_| kind == GreetingKind::Auth);
+            let second = second.filter(|_| kind == StepKind::Auth);
             let password = second.ok_or_else(|| format!("Unable to AUTH to MASTER: {text}"))?;
             let request = encode(&["AUTH", &password]);
-            left.push_front(Greeting { request, kind: GreetingKind::PeerAuth });
+            left.push_front(HandshakeStep { request, kind: StepKind::PeerAuth });
         }
         _ => {}
     }

@@ -25,15 +25,19 @@ use mio::{Interest, Token};
 
 use super::ack::{self, Acks};
 use super::apply::apply;
-use super::handshake::{Greeting, answered, greeted, greetings};
+use super::handshake::{HandshakeStep, answered, greeted, greetings};
 use super::history::StreamId;
 use super::receive::{Receive, memory_limit};
 use super::{PrimaryAddress, feed};
 use crate::config::Name;
-use crate::engine::{clients::watch, core::Core, dispatch::backpressure, persistence};
+use crate::engine::clients::watch;
+use crate::engine::core::Core;
+use crate::engine::dispatch::backpressure;
+use crate::engine::persistence;
 use crate::messages::shared::Shared;
+use crate::net::tls::server_name;
+use crate::net::tokens::REPLICATION_TOKENS;
 use crate::net::transport::{Socket, connect_from, write_some};
-use crate::net::{tls::server_name, tokens::REPLICATION_TOKENS};
 
 /// Rest between two attempts.
 const RETRY_MS: i64 = 1000;
@@ -55,7 +59,7 @@ pub(super) enum Stage {
     Connecting,
     /// Greetings that are still to be said; the first one has been sent.
     Greeting {
-        left: VecDeque<Greeting>,
+        left: VecDeque<HandshakeStep>,
     },
     Asking,
     Receiving {
@@ -68,7 +72,7 @@ pub(super) enum Stage {
 
 /// The primary that is followed, and the link to it.
 #[derive(Debug)]
-pub struct Following {
+pub struct PrimaryLink {
     /// Where it is.
     pub address: PrimaryAddress,
     /// When it was last heard.
@@ -91,10 +95,10 @@ pub struct Following {
     pub(super) ends: bool,
 }
 
-impl Following {
+impl PrimaryLink {
     /// Nothing is connected yet.
     pub fn new(address: PrimaryAddress, now_ms: i64) -> Self {
-        Following {
+        PrimaryLink {
             address,
             last_contact_ms: None,
             down_since_ms: Some(now_ms),
@@ -195,7 +199,8 @@ pub fn drop_link(core: &mut Core) {
 
 pub(super) fn fail(core: &mut Core, why: &str) {
     tracing::warn!("MASTER <-> REPLICA sync: {why}");
-    if let Some(bytes) = core.replication.following.as_ref().and_then(Following::receiving_bytes) {
+    if let Some(bytes) = core.replication.following.as_ref().and_then(PrimaryLink::receiving_bytes)
+    {
         // It begins as Redis' line does, which alerts and tests look for.
         tracing::warn!("Internal error in RDB reading at offset {bytes}: the old data stays");
     }
@@ -527,7 +532,7 @@ mod tests {
     fn the_age_of_a_copy_does_not_depend_on_the_time_of_day() {
         let mut core = core();
         let address = PrimaryAddress { host: String::new(), port: 0, hostname: String::new() };
-        let mut following = Following::new(address, core.now_ms);
+        let mut following = PrimaryLink::new(address, core.now_ms);
         following.stage = Stage::Streaming;
         core.replication.following = Some(following);
         heard(&mut core);

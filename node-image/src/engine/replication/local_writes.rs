@@ -12,9 +12,9 @@ use crate::engine::core::Core;
 
 /// The keys, by their databases.
 #[derive(Debug, Default)]
-pub struct OwnKeys(BTreeSet<(usize, Vec<u8>)>);
+pub struct LocalWrites(BTreeSet<(usize, Vec<u8>)>);
 
-impl OwnKeys {
+impl LocalWrites {
     /// How many there are.
     pub fn count(&self) -> u64 {
         self.0.len() as u64

@@ -40,13 +40,13 @@ const PIECE_BYTES: usize = 1 << 20;
 /// Many bytes in pieces that several replicas share: nothing is ever copied as a whole, and a
 /// buffer of hundreds of megabytes is never moved because it grows.
 #[derive(Debug, Default)]
-struct Gathered {
+struct SharedBuffer {
     pieces: Vec<Arc<Vec<u8>>>,
     last: Vec<u8>,
     bytes: usize,
 }
 
-impl Gathered {
+impl SharedBuffer {
     /// Lets `write` add bytes at the end.
     fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let before = self.last.len();
@@ -86,7 +86,7 @@ pub(super) struct Group {
     /// The header was sent.
     begun: bool,
     /// For replicas that need to know the length first.
-    whole: Gathered,
+    whole: SharedBuffer,
 }
 
 impl Feed {
@@ -275,7 +275,7 @@ fn begin_group(
         until: offset,
         mark,
         begun: false,
-        whole: Gathered::default(),
+        whole: SharedBuffer::default(),
     });
     for client in waiting {
         tracing::info!("Full resync requested by replica {}", name(core, *client));
@@ -342,7 +342,7 @@ pub fn on_snapshot_piece(core: &mut Core, run: u64, bytes: Vec<u8>) {
         group.whole.add(|whole| whole.extend_from_slice(&bytes));
         let bytes_max = core.config.output_limit("slave").0;
         if bytes_max > 0 && group.whole.bytes > bytes_max {
-            group.whole = Gathered::default();
+            group.whole = SharedBuffer::default();
             tracing::warn!(
                 "A full synchronisation is given up: its replicas do not understand 'capa eof', \
                  and the snapshot that had to be gathered for them has more bytes than their \

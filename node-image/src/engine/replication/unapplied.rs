@@ -36,11 +36,12 @@ mod tests {
 
     use super::super::PrimaryAddress;
     use super::super::ack::send_ack;
-    use super::super::link::{Following, Stage, read_some};
+    use super::super::link::{Stage, read_some};
     use super::*;
-    use crate::engine::clients::pause::Stops;
+    use crate::engine::clients::pause::PauseMode;
     use crate::engine::cluster::on_message;
     use crate::engine::core::tests::core;
+    use crate::engine::replication::link::PrimaryLink;
     use crate::messages::bus::FromBus;
     use crate::net::transport::Socket;
 
@@ -55,7 +56,7 @@ mod tests {
         assert!(socket.peek(&mut [0]).unwrap() > 0);
         socket.set_nonblocking(true).unwrap();
         let address = PrimaryAddress { host: String::new(), port: 0, hostname: String::new() };
-        let mut following = Following::new(address, core.now_ms);
+        let mut following = PrimaryLink::new(address, core.now_ms);
         following.stage = Stage::Streaming;
         following.socket = Some(Socket::Plain(mio::net::TcpStream::from_std(socket)));
         following.more = true;
@@ -72,7 +73,7 @@ mod tests {
         let cases: [(&str, Happens); 3] = [
             ("a script", |_| {}),
             ("a pause", |core| {
-                core.pauses.pause(Stops::All, core.now_ms + 10_000, core.now_ms);
+                core.pauses.pause(PauseMode::All, core.now_ms + 10_000, core.now_ms);
                 read_some(core);
                 assert_eq!(core.store.len(0), 0);
             }),
@@ -90,7 +91,7 @@ mod tests {
     #[test]
     fn a_stream_that_ended_during_a_pause_is_found_to_have_ended_afterwards() {
         let mut core = bereaved();
-        core.pauses.pause(Stops::All, core.now_ms + 10_000, core.now_ms);
+        core.pauses.pause(PauseMode::All, core.now_ms + 10_000, core.now_ms);
         read_some(&mut core);
         core.pauses.unpause();
         read_some(&mut core);

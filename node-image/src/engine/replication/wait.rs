@@ -14,7 +14,7 @@ use crate::messages::reply::{AnswerToken, CommandError};
 
 /// What a client waits for.
 #[derive(Debug, Clone, Copy)]
-pub enum Wanted {
+pub enum WaitTarget {
     /// So many replicas have received its writes (WAIT).
     Received {
         /// How many.
@@ -41,21 +41,21 @@ pub struct Reached {
     local: Option<bool>,
 }
 
-impl Wanted {
+impl WaitTarget {
     /// Where what was written up to this offset has arrived.
     pub fn reached(self, core: &Core, offset: u64) -> Reached {
         let feed = &core.replication.feed;
         match self {
-            Wanted::Received { replicas: wanted } => {
+            WaitTarget::Received { replicas: wanted } => {
                 let replicas = feed.count_acked(offset);
                 Reached { is_enough: replicas >= wanted, replicas, local: None }
             }
-            Wanted::Member => {
+            WaitTarget::Member => {
                 let caught_up = feed.online().filter(|replica| replica.acked >= offset);
                 let replicas = caught_up.filter_map(|one| members::node_of(core, one)).count();
                 Reached { is_enough: replicas > 0, replicas, local: None }
             }
-            Wanted::Durable { local: wanted_here, replicas: wanted } => {
+            WaitTarget::Durable { local: wanted_here, replicas: wanted } => {
                 let replicas = feed.online().filter(|replica| replica.synced >= offset).count();
                 let here = persistence::durable_offset(core).is_some_and(|synced| synced >= offset);
                 let is_enough = replicas >= wanted && (here || !wanted_here);
@@ -86,7 +86,7 @@ struct Waiting {
     client: ClientId,
     token: AnswerToken,
     offset: u64,
-    wanted: Wanted,
+    wanted: WaitTarget,
     deadline_ms: Option<i64>,
 }
 
@@ -129,7 +129,7 @@ impl Waits {
 pub fn begin(
     core: &mut Core,
     client: ClientId,
-    wanted: Wanted,
+    wanted: WaitTarget,
     deadline_ms: Option<i64>,
 ) -> Outcome {
     let (offset, token) = (core.log.end(), core.new_answer_token(client));

@@ -46,7 +46,7 @@ impl CommandCount {
 
 /// Numbers of all commands and errors.
 #[derive(Debug, Default)]
-pub struct Observed {
+pub struct CommandStats {
     /// By the command's number in the table; shorter than the table while later ones never ran.
     commands: Vec<Option<(&'static Command, CommandCount)>>,
     errors: BTreeMap<String, u64>,
@@ -120,10 +120,10 @@ pub fn full_name(command: &Command) -> String {
     }
 }
 
-impl Observed {
+impl CommandStats {
     /// Empty statistics for these commands.
     pub fn new(commands: &CommandTable) -> Self {
-        Observed { debug: commands.find(b"debug"), ..Observed::default() }
+        CommandStats { debug: commands.find(b"debug"), ..CommandStats::default() }
     }
 
     /// All subcommands of DEBUG count as one command, as in Redis.
@@ -185,7 +185,7 @@ impl Observed {
 
     /// CONFIG RESETSTAT.
     pub fn reset(&mut self) {
-        *self = Observed { debug: self.debug, ..Observed::default() };
+        *self = CommandStats { debug: self.debug, ..CommandStats::default() };
     }
 }
 

@@ -10,7 +10,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::state::NodeState;
 
 use crate::base::clock::unix_ms;
-use crate::messages::pubsub::Way;
+use crate::messages::pubsub::InFlight;
 
 /// What the bus thread last showed.
 pub struct BusView {
@@ -23,9 +23,9 @@ pub struct BusView {
     pub(crate) packets_received: AtomicU64,
     pub(crate) packets_refused: AtomicU64,
     /// Published messages on their way from the core to other nodes.
-    pub(crate) outgoing: Way,
+    pub(crate) outgoing: InFlight,
     /// Published messages on their way from other nodes to the core.
-    pub(crate) incoming: Way,
+    pub(crate) incoming: InFlight,
 }
 
 impl Default for BusView {
@@ -39,8 +39,8 @@ impl Default for BusView {
             packets_sent: AtomicU64::new(0),
             packets_received: AtomicU64::new(0),
             packets_refused: AtomicU64::new(0),
-            outgoing: Way::default(),
-            incoming: Way::default(),
+            outgoing: InFlight::default(),
+            incoming: InFlight::default(),
         }
     }
 }

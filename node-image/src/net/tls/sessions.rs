@@ -21,14 +21,14 @@ struct Session {
 }
 
 #[derive(Default)]
-struct Kept {
+struct Cache {
     /// By their numbers, the oldest first.
     sessions: BTreeMap<u64, Session>,
     numbers: HashMap<Vec<u8>, u64>,
     next: u64,
 }
 
-impl Kept {
+impl Cache {
     fn remove(&mut self, id: &[u8]) -> Option<Session> {
         let number = self.numbers.remove(id)?;
         self.sessions.remove(&number)
@@ -45,7 +45,7 @@ impl Kept {
 pub(super) struct Sessions {
     count_max: usize,
     lifetime: Duration,
-    kept: Mutex<Kept>,
+    kept: Mutex<Cache>,
 }
 
 impl fmt::Debug for Sessions {
@@ -62,7 +62,7 @@ impl Sessions {
         Sessions { count_max, lifetime, kept: Mutex::default() }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, Cache> {
         // Nothing in here panics half-way.
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }

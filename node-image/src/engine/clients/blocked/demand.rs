@@ -10,7 +10,7 @@ use crate::engine::dispatch::spec::Group;
 /// Waiters of one key that compete for the same thing. When the first of a lane finds nothing, the
 /// others would find nothing either.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lane {
+pub(crate) enum Demand {
     /// An element of a list.
     List,
     /// A member of a sorted set.
@@ -21,7 +21,7 @@ pub(crate) enum Lane {
     Group(Rc<[u8]>),
 }
 
-impl Lane {
+impl Demand {
     /// The lane of a command.
     pub(super) fn of(blocked: &Blocked) -> Self {
         match blocked.command.group {

@@ -61,16 +61,16 @@ pub(super) fn container_limit() -> Option<usize> {
 /// The thresholds of the resident set. They divide the headroom above `maxmemory`; the last quarter
 /// is left to the program's code, socket buffers and the page cache.
 #[derive(Debug, Clone, Copy)]
-struct Marks {
+struct Thresholds {
     soft: usize,
     hard: usize,
 }
 
-impl Marks {
+impl Thresholds {
     fn of(limit: usize, maxmemory: usize) -> Self {
         let above = if maxmemory == 0 { 0 } else { limit.saturating_sub(maxmemory) };
         let headroom = above.clamp(limit / 16, limit / 4);
-        Marks { soft: limit - headroom / 2, hard: limit - headroom / 4 }
+        Thresholds { soft: limit - headroom / 2, hard: limit - headroom / 4 }
     }
 
     /// By how much `maxmemory` is reduced. The curve is a square, so that a brief excess costs
@@ -201,7 +201,7 @@ fn sample(core: &mut Core) {
     let Some(step) = step(core) else { return allocator::release_on_free(false) };
     let (maxmemory, state) = (core.memory.limit, &mut core.memory.resident);
     state.quota = step;
-    let marks = state.limit.map(|limit| Marks::of(limit, maxmemory));
+    let marks = state.limit.map(|limit| Thresholds::of(limit, maxmemory));
     let is_above_soft = |resident: usize| marks.is_some_and(|marks| resident > marks.soft);
     let is_above = |resident: usize, part: usize| {
         is_above_soft(resident) || (maxmemory > 0 && resident > maxmemory + maxmemory / part)
@@ -225,7 +225,7 @@ fn sample(core: &mut Core) {
 }
 
 /// The resident set is near the limit although free pages were returned.
-fn relieve(core: &mut Core, marks: Marks, resident: usize) {
+fn relieve(core: &mut Core, marks: Thresholds, resident: usize) {
     if feed::close_costliest(core) {
         return;
     }
@@ -301,7 +301,7 @@ mod tests {
         let ((slow, _a), (other, _b)) = (connect(&mut core), connect(&mut core));
         core.clients.get_mut(slow).unwrap().output.push_owned(vec![0; 10 * MB], 0);
         core.count_clients();
-        let marks = Marks::of(128 * MB, 96 * MB);
+        let marks = Thresholds::of(128 * MB, 96 * MB);
         for (resident_mb, closed) in [(118, vec![]), (121, vec![slow])] {
             relieve(&mut core, marks, resident_mb * MB);
             assert_eq!(core.memory.resident.reduction, 0);
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn maxmemory_falls_slowly_at_first_and_to_zero_before_the_limit() {
-        let marks = Marks::of(128 * MB, 96 * MB);
+        let marks = Thresholds::of(128 * MB, 96 * MB);
         let reduction = |resident_mb: usize| marks.reduction(resident_mb * MB, 96 * MB) / MB;
         assert_eq!([100, 112, 114, 116, 120, 127].map(reduction), [0, 0, 6, 24, 96, 96]);
     }
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn a_maxmemory_near_the_limit_or_far_below_it_is_usable() {
         for (limit, maxmemory) in [(1000 * MB, 950 * MB), (8000 * MB, 100 * MB)] {
-            let marks = Marks::of(limit, maxmemory);
+            let marks = Thresholds::of(limit, maxmemory);
             assert!(maxmemory < marks.soft && marks.soft < marks.hard && marks.hard < limit);
         }
     }

@@ -5,8 +5,7 @@
 
 use holdfast_wire::resp::request::split_words;
 
-use crate::lua::registration::BAD_NAME;
-use crate::lua::registration::is_name;
+use crate::lua::registration::{BAD_NAME, is_name};
 use crate::messages::reply::CommandError;
 
 /// The only option there is.
