@@ -25,7 +25,7 @@ impl Bus {
         let asker = Asker::Control(connection);
         match order {
             ControlCommand::Ping => {
-                self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))))
+                self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))));
             }
             ControlCommand::State => {
                 let state = self.state();

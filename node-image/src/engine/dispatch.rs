@@ -1,10 +1,12 @@
-//! From a request to a reply.
+//! Dispatch: takes a request from a client's input buffer to its handler, and finishes its reply.
 //!
-//! What is checked, in this order, before a handler runs: the command exists, the number of
-//! arguments, authentication, the keys' slot is served here, memory, what replication and the
-//! disk allow, the transaction that is being put together, pauses. The order is part of the
-//! contract: which of two errors a client sees is known to test suites. Not known here: sockets,
-//! and what commands do.
+//! ```text
+//!   input.rs ──> fast_path.rs (GET, SET, ...) ──┐
+//!            └─> checks.rs (admission) ─────────┴─> handler ──> statistics ──> effect log
+//! ```
+//!
+//! Requests from the replication stream, the append-only file and slot imports skip admission; see
+//! `replay`. Requests from scripts have their own rules in [`from_script`].
 
 mod accounting;
 pub mod backpressure;

@@ -1,22 +1,22 @@
-//! Whether a request may run, in the order that clients can see.
+//! Admission: decides whether a request runs, is queued, waits or is refused.
 //!
-//! Not known here: what running it does.
+//! The checks and their order are in `checks/list.rs`. This file looks the command up, runs the
+//! list for the slow path and for the fast path, and routes keys to their slot.
+
+mod list;
 
 use holdfast_cluster::{Access, Presence, Route};
 use holdfast_wire::resp::Protocol;
 use holdfast_wire::slot::{Slot, key_slot};
 
 use super::command_table::{self, CommandTable};
+use super::fast_path::PlainRequest;
 use super::spec::{Command, Flags, KeyUse};
-use super::{backpressure, keys, script_flags};
-use crate::engine::clients::pause::PauseMode;
+use super::{keys, script_flags};
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
-use crate::engine::keyspace::eviction;
-use crate::engine::replication::receive::memory_limit;
-use crate::engine::replication::{self, failover};
-use crate::engine::{acl, persistence};
 use crate::messages::reply::CommandError;
+use list::{Request, Stop};
 
 /// The verdict.
 pub(super) enum Admitted {
@@ -147,55 +147,62 @@ pub(super) fn admit(core: &mut Core, id: ClientId, args: &[&[u8]], asking: bool)
             return Admitted::Refused { command: core.commands.find(name), error };
         }
     };
-    let refused = |error: CommandError| Admitted::Refused { command: Some(command), error };
-    let Some(client) = core.clients.get(id) else { return Admitted::Paused };
-    let db = client.db;
-    if !is_admitted(core, client) && !command.flags.has(Flags::NO_AUTH) {
-        return refused(CommandError::new("NOAUTH Authentication required."));
-    }
-    let is_exec = command_table::full_name(command) == ("", "exec");
-    let in_multi = client.multi.is_some();
     let flags = script_flags::flags(core, command, args);
-    // What holds for EXEC is what holds for the commands that it runs.
-    let (some_have, some_lack) = match &client.multi {
-        Some(multi) if is_exec => (multi.some_have | flags.0, multi.some_lack | !flags.0),
-        _ => (flags.0, !flags.0),
-    };
-    let writes = some_have & Flags::WRITE.0 != 0;
-    if in_multi && command.flags.has(Flags::NO_MULTI) {
-        return refused(CommandError::new("ERR Command not allowed inside a transaction"));
-    }
-    let context = if in_multi { "multi" } else { "toplevel" };
-    if let Err(denied) = acl::check(core, id, command, args, context) {
-        return refused(acl::refusal(denied, command));
-    }
-    if !command.flags.has(Flags::ALLOW_BUSY)
-        && let Some(error) = core.scripts.busy_error()
-    {
-        return refused(error);
-    }
-    let slot = match route(core, id, command, args, asking, Flags(some_have)) {
-        Ok(slot) => slot,
-        Err(error) => return refused(error),
-    };
-    if let Err(error) = allowed_now(core, id, command, Flags(some_have), Flags(!some_lack)) {
-        return refused(error);
-    }
-    if in_multi && !ends_queueing(command) {
-        return Admitted::Queue { command, flags };
-    }
-    let paused = match core.pauses.stops(core.now_ms) {
-        None => false,
-        Some(PauseMode::Writes) => writes || some_have & Flags::MAY_REPLICATE.0 != 0,
-        Some(PauseMode::All) => true,
-    };
-    if (paused && !comes_through_pauses(core, id, command))
-        || backpressure::must_wait(core, id, command, args)
-        || backpressure::must_copy(core, db, command, args)
-    {
+    let Some(mut request) = request(core, id, command, flags, args, asking) else {
         return Admitted::Paused;
+    };
+    match list::each(
+        #[inline(always)]
+        |check| (check.decide)(core, &mut request),
+    ) {
+        Ok(()) => Admitted::Run { command, slot: request.slot },
+        Err(Stop::Refuse(error)) => Admitted::Refused { command: Some(command), error },
+        Err(Stop::Queue) => Admitted::Queue { command, flags },
+        Err(Stop::Wait) => Admitted::Paused,
     }
-    Admitted::Run { command, slot }
+}
+
+/// Gathers what the checks need. None if the client is gone.
+fn request<'a>(
+    core: &Core,
+    id: ClientId,
+    command: &'static Command,
+    flags: Flags,
+    args: &'a [&'a [u8]],
+    asking: bool,
+) -> Option<Request<'a>> {
+    let client = core.clients.get(id)?;
+    // EXEC is checked with the flags of the commands that it runs.
+    let (some_have, all_have) = match &client.multi {
+        Some(multi) if command_table::full_name(command) == ("", "exec") => {
+            (Flags(multi.some_have | flags.0), Flags(flags.0 & !multi.some_lack))
+        }
+        _ => (flags, flags),
+    };
+    let (kind, db, in_multi) = (client.kind, client.db, client.multi.is_some());
+    Some(Request { id, kind, db, command, args, asking, in_multi, some_have, all_have, slot: None })
+}
+
+/// For the fast path, once per pipeline: true if every check is idle for this client.
+pub(super) fn are_idle(core: &Core, client: &Client) -> bool {
+    list::each(
+        #[inline(always)]
+        |check| (check.is_idle)(core, client).then_some(()).ok_or(()),
+    )
+    .is_ok()
+}
+
+/// For the fast path, for each request: true if it passes every check, given [`are_idle`].
+#[inline]
+pub(super) fn pass_plain(core: &mut Core, request: &mut PlainRequest<'_>) -> bool {
+    list::each(
+        #[inline(always)]
+        |check| match check.passes {
+            Some(passes) if !passes(core, request) => Err(()),
+            _ => Ok(()),
+        },
+    )
+    .is_ok()
 }
 
 /// CLIENT UNPAUSE must come through the pause that it ends; and replicas must go on
@@ -229,60 +236,6 @@ fn refuse_in_subscriber_mode(
         "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / \
          RESET are allowed in this context"
     )))
-}
-
-/// What memory, disk, replication and loading allow: to a command by its flags, to a transaction
-/// by those that some and that all of its commands have.
-fn allowed_now(
-    core: &mut Core,
-    id: ClientId,
-    command: &'static Command,
-    some_have: Flags,
-    all_have: Flags,
-) -> Result<(), CommandError> {
-    let Some(kind) = core.clients.get(id).map(|client| client.kind) else { return Ok(()) };
-    if kind.is_own() {
-        return Ok(());
-    }
-    if core.shared.stats.loading.get() != 0 && !all_have.has(Flags::LOADING) {
-        return Err(CommandError::new("LOADING Redis is loading the dataset in memory"));
-    }
-    if eviction::is_short(core) && needs_memory(core, id, command, some_have) {
-        return Err(CommandError::OOM);
-    }
-    // While a failover asks its target, nobody knows yet what this node will be: writes wait.
-    let is_between = failover::asks(core)
-        && (some_have.has(Flags::WRITE) || some_have.has(Flags::MAY_REPLICATE));
-    // Who asks whether the node is well hears that it is not.
-    if (some_have.has(Flags::WRITE) || command.name == "ping")
-        && let Some(error) = persistence::refuse_write(core)
-    {
-        return Err(error);
-    }
-    if some_have.has(Flags::WRITE)
-        && !is_between
-        && let Some(error) = replication::refuse_write(core)
-    {
-        return Err(error);
-    }
-    refuse_in_subscriber_mode(core, id, command)?;
-    if !is_between && !all_have.has(Flags::STALE) && memory_limit::refuses_stale_reads(core) {
-        return Err(CommandError::new(
-            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
-        ));
-    }
-    let at_keys = Flags::READONLY.and(Flags::WRITE).and(Flags::MAY_REPLICATE);
-    let only_listens = kind == ClientKind::Replica || core.monitors.contains(&id);
-    if only_listens && some_have.0 & at_keys.0 != 0 {
-        return Err(CommandError::new("ERR Replica can't interact with the keyspace"));
-    }
-    Ok(())
-}
-
-/// A transaction that is being put together takes memory whatever joins it.
-fn needs_memory(core: &Core, id: ClientId, command: &Command, some_have: Flags) -> bool {
-    let in_multi = core.clients.get(id).is_some_and(|client| client.multi.is_some());
-    some_have.has(Flags::DENYOOM) || (in_multi && !ends_queueing(command))
 }
 
 const CROSSSLOT: CommandError =
@@ -414,3 +367,6 @@ impl RequestKeys {
         all
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,34 +1,29 @@
-//! The quick way of plain commands: GET, SET, HSET and all others that do nothing but read or
-//! write keys which their words name.
+//! The fast path for plain commands: GET, SET, HSET and all others that only read or write the keys
+//! named in their arguments.
 //!
 //! ```text
-//!   plain command, lane open  ──────────────────────────> run
-//!   anything else             ──> all that checks.rs asks ──> run; the lane is looked at anew
+//!   plain command, fast path open  ──> per-request checks ──> run
+//!   anything else                  ──> all checks ──────────> run; the fast path is re-evaluated
 //! ```
-//! Much of what decides whether a request may run cannot change while only plain commands of one
-//! client run: users, pauses, roles, limits, files, transactions. It is asked once for a pipeline,
-//! and the lane is open when no answer concerns a plain command. What may differ from one to the
-//! next (its words, its keys' slot) is asked each time; where the answer is not the usual one, the
-//! request goes the long way and gets its error or its redirection there.
-//!
-//! Not known here: what commands do.
+//! Most inputs of admission (users, pauses, roles, disk errors, transactions) cannot change while
+//! only plain commands of one client run. They are evaluated once per pipeline. Routing, memory and
+//! backpressure are checked for each request. Both sets come from `checks/list.rs`. A request that
+//! fails here takes the slow path, which produces its error or redirect.
 
 use std::time::Instant;
 
 use holdfast_store::store::LOOK_AHEAD_MAX;
-use holdfast_wire::resp::{Protocol, ReplyBuf};
+use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Ctx, Origin, Outcome};
 use super::spec::{Command, Flags};
-use super::{Call, backpressure, checks, finish, keys, settle};
-use crate::config::Name;
+use super::{Call, checks, finish, keys, settle};
 use crate::engine::clients::{Client, ClientId, ClientKind, ReplyMode};
 use crate::engine::core::Core;
 use crate::engine::keyspace::eviction;
-use crate::engine::persistence::{self, snapshot};
 
-/// What is known about the way of one client's pipeline.
+/// What is known about one client's pipeline.
 pub(super) struct FastPath {
     state: State,
     /// The client's database.
@@ -37,7 +32,7 @@ pub(super) struct FastPath {
     own: Option<u16>,
     /// Nobody reads the effect log.
     unread: bool,
-    /// When the last command was over, or the lane was opened.
+    /// When the last command was over, or the fast path was opened.
     clock: Option<Instant>,
     last: Option<&'static Command>,
     /// Commands that the client has not been told of.
@@ -54,7 +49,7 @@ enum State {
 /// How a plain command ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passed {
-    /// It is not for the lane.
+    /// It must take the slow path.
     No,
     /// It ran, and all is as it was.
     Yes,
@@ -94,7 +89,7 @@ impl FastPath {
             self.state = State::Closed;
             core.bound_tracking_table();
             let Some(client) = core.clients.get(id) else { return false };
-            if is_quiet(core, client) && is_free(core, client) {
+            if checks::are_idle(core, client) && needs_no_extras(core, client) {
                 self.state = State::Open;
                 self.db = client.db;
                 self.own = if core.is_cluster() { core.routing.own_number() } else { None };
@@ -121,64 +116,20 @@ impl FastPath {
             self.leave(core, id);
             return Passed::No;
         }
-        let is_free = command.arity_fits(args.len())
-            && self.is_open(core, id)
-            && (command.has_one_key() || !core.migrations.exports.is_any())
-            && !snapshot::is_crowded(core)
-            && has_memory(core, command, reply)
-            && !backpressure::must_copy(core, self.db, command, args);
-        let slot = if is_free { self.slot_of(core, command, args) } else { Err(NeedsSlowPath) };
-        let Ok(slot) = slot else {
+        if !command.arity_fits(args.len()) || !self.is_open(core, id) {
             self.tell_last(core, id);
             return Passed::No;
-        };
+        }
+        let mut request =
+            PlainRequest { command, args, db: self.db, own: self.own, slot: None, reply };
+        if !checks::pass_plain(core, &mut request) {
+            self.tell_last(core, id);
+            return Passed::No;
+        }
         self.last = Some(command);
         self.ran += 1;
-        core.current_slot = slot;
+        core.current_slot = request.slot;
         self.run(core, id, command, args, reply)
-    }
-
-    /// The slot of a request's keys, which is served here.
-    fn slot_of(
-        &self,
-        core: &mut Core,
-        command: &Command,
-        args: &[&[u8]],
-    ) -> Result<Option<Slot>, NeedsSlowPath> {
-        let first = command.first_key().and_then(|at| args.get(at)).ok_or(NeedsSlowPath)?;
-        let Some(slot) = core.store.attend(first) else { return Ok(None) };
-        let routing = &core.routing;
-        let mut is_here = self.own.is_some()
-            && routing.owner_number(slot) == self.own
-            && routing.migrating_to(slot).is_none();
-        if is_here && !command.has_one_key() {
-            is_here = self.are_in(core, slot, command, args);
-        }
-        if is_here { Ok(Some(slot)) } else { Err(NeedsSlowPath) }
-    }
-
-    /// Whether all keys of a request are in a slot; if they are few, they come into the cache.
-    fn are_in(&self, core: &mut Core, slot: Slot, command: &Command, args: &[&[u8]]) -> bool {
-        let mut few: [&[u8]; LOOK_AHEAD_MAX] = [&[]; LOOK_AHEAD_MAX];
-        let mut count = 0;
-        let whole = keys::visit(command, args, |at, _| {
-            if let (Some(place), Some(key)) = (few.get_mut(count), args.get(at)) {
-                *place = key;
-            }
-            count += 1;
-        });
-        // The slot is that of the first key.
-        if count == 1 {
-            return whole;
-        }
-        if let Some(few) = few.get(..count) {
-            return whole && core.store.look_ahead_in(self.db, slot, few);
-        }
-        let mut is_here = whole;
-        keys::visit(command, args, |at, _| {
-            is_here &= args.get(at).is_some_and(|key| key_slot(key) == slot);
-        });
-        is_here
     }
 
     fn run(
@@ -224,38 +175,67 @@ impl FastPath {
     }
 }
 
-/// Whether there is memory for a command; keys may have to go for it. What that has brought about
-/// comes before the reply.
-fn has_memory(core: &mut Core, command: &Command, reply: &mut ReplyBuf) -> bool {
-    if core.memory.limit == 0 {
-        return true;
-    }
-    let is_short = eviction::is_short(core);
-    if !core.pushed_to_executing.is_empty() {
-        reply.raw(&std::mem::take(&mut core.pushed_to_executing));
-    }
-    !is_short || !command.flags.has(Flags::DENYOOM)
+/// A plain command, as the per-request checks see it.
+pub(super) struct PlainRequest<'a> {
+    pub(super) command: &'static Command,
+    pub(super) args: &'a [&'a [u8]],
+    pub(super) db: usize,
+    /// The number of this node in the slot table.
+    pub(super) own: Option<u16>,
+    /// The slot of its keys, set by [`PlainRequest::find_slot`].
+    pub(super) slot: Option<Slot>,
+    pub(super) reply: &'a mut ReplyBuf,
 }
 
-/// The request has to be looked at with care.
-struct NeedsSlowPath;
+impl PlainRequest<'_> {
+    /// Finds the slot of the keys. False unless this node serves it and is not migrating it.
+    #[inline]
+    pub(super) fn find_slot(&mut self, core: &mut Core) -> bool {
+        let Some(first) = self.command.first_key().and_then(|at| self.args.get(at)) else {
+            return false;
+        };
+        self.slot = core.store.attend(first);
+        let Some(slot) = self.slot else { return true };
+        self.own.is_some()
+            && core.routing.owner_number(slot) == self.own
+            && core.routing.migrating_to(slot).is_none()
+            && (self.command.has_one_key() || are_in(core, self.db, slot, self.command, self.args))
+    }
 
-/// Whether the node is in a state in which plain commands of ordinary clients just run.
-fn is_quiet(core: &Core, client: &Client) -> bool {
-    core.scripts.running.is_none()
-        && core.monitors.is_empty()
-        && core.shared.stats.loading.get() == 0
-        && core.config.int(Name::MinReplicasToWrite) == 0
-        && !core.replication.is_replica()
-        && !core.config.renamed.concerns_plain()
-        && persistence::refuse_write(core).is_none()
-        && core.pauses.stops(core.now_ms).is_none()
-        && core.migrations.locks.is_empty()
-        && !persistence::holds_writers(core)
-        && core.migrations.exports.lets_pass(core.now_ms)
-        && !core.tracking.is_too_large()
-        && (!core.is_cluster() || (core.routing.ok && !core.routing.lame))
-        && checks::is_admitted(core, client)
+    /// Evicts keys if necessary. False if the command needs memory and there is none. Pushes that
+    /// the eviction caused go before the reply.
+    #[inline]
+    pub(super) fn make_room(&mut self, core: &mut Core) -> bool {
+        let is_short = eviction::is_short(core);
+        if !core.pushed_to_executing.is_empty() {
+            self.reply.raw(&std::mem::take(&mut core.pushed_to_executing));
+        }
+        !is_short || !self.command.flags.has(Flags::DENYOOM)
+    }
+}
+
+/// Whether all keys of a request are in a slot; if they are few, they come into the cache.
+fn are_in(core: &mut Core, db: usize, slot: Slot, command: &Command, args: &[&[u8]]) -> bool {
+    let mut few: [&[u8]; LOOK_AHEAD_MAX] = [&[]; LOOK_AHEAD_MAX];
+    let mut count = 0;
+    let whole = keys::visit(command, args, |at, _| {
+        if let (Some(place), Some(key)) = (few.get_mut(count), args.get(at)) {
+            *place = key;
+        }
+        count += 1;
+    });
+    // The slot is that of the first key.
+    if count == 1 {
+        return whole;
+    }
+    if let Some(few) = few.get(..count) {
+        return whole && core.store.look_ahead_in(db, slot, few);
+    }
+    let mut is_here = whole;
+    keys::visit(command, args, |at, _| {
+        is_here &= args.get(at).is_some_and(|key| key_slot(key) == slot);
+    });
+    is_here
 }
 
 /// Whether somebody reads the effect log, or may come and ask for the part that is written now: a
@@ -268,15 +248,17 @@ fn is_log_read(core: &Core) -> bool {
         || core.migrations.exports.is_any()
 }
 
-/// Whether the client is in no state that changes what a plain command means to it.
-fn is_free(core: &Core, client: &Client) -> bool {
+/// True if the request needs none of the work that only the slow path does around a command, such
+/// as MONITOR output, client tracking, suppressed replies and renamed commands. Conditions that
+/// refuse or delay a request do not belong here, but in `checks/list.rs`.
+fn needs_no_extras(core: &Core, client: &Client) -> bool {
     client.kind == ClientKind::Normal
         && client.socket.is_some()
-        && client.multi.is_none()
         && client.tracking.is_none()
         && !client.asking
         && client.reply_mode == ReplyMode::On
-        && client.user.is_unrestricted()
-        && (client.protocol != Protocol::Resp2 || client.subscriptions.is_empty())
         && core.executing == Some(client.id)
+        && core.monitors.is_empty()
+        && !core.config.renamed.concerns_plain()
+        && !core.tracking.is_too_large()
 }

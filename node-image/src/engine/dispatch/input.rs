@@ -66,10 +66,10 @@ fn run_input(core: &mut Core, id: ClientId) -> bool {
         at: start,
         reply,
         ahead: std::mem::take(&mut core.read_ahead),
-        lane: FastPath::new(),
+        fast_path: FastPath::new(),
     };
     let more = batch.run(core);
-    batch.lane.leave(core, id);
+    batch.fast_path.leave(core, id);
     let Batch { at, reply, parser, mut ahead, .. } = batch;
     ahead.clear();
     core.read_ahead = ahead;
@@ -91,7 +91,7 @@ struct Batch<'a> {
     at: usize,
     reply: ReplyBuf,
     ahead: Ahead,
-    lane: FastPath,
+    fast_path: FastPath,
 }
 
 impl Batch<'_> {
@@ -111,7 +111,7 @@ impl Batch<'_> {
                 Some((ranges, end)) => {
                     let (input, id) = (self.input, self.id);
                     let passed = with_args(input, ranges, |args| {
-                        self.lane.pass(core, id, args, &mut self.reply)
+                        self.fast_path.pass(core, id, args, &mut self.reply)
                     });
                     if passed != Passed::No {
                         self.at = end;
@@ -157,15 +157,15 @@ impl Batch<'_> {
     /// is authenticated. `None` when it is not here as a whole.
     fn parse(&mut self, core: &mut Core) -> Option<Ran> {
         let id = self.id;
-        self.lane.leave(core, id);
+        self.fast_path.leave(core, id);
         let limits = limits_of(core, core.clients.get(id)?);
         match self.parser.next(self.input, self.at, &limits) {
             Ok(Step::Incomplete) => None,
             Ok(Step::Request { end }) => {
-                // A large request comes in pieces. The lane spares it the copies for an effect log
-                // that nobody reads.
+                // A large request comes in pieces. The fast path spares it the copies for an effect
+                // log that nobody reads.
                 let ran = with_args(self.input, self.parser.args(), |args| {
-                    match self.lane.pass(core, id, args, &mut self.reply) {
+                    match self.fast_path.pass(core, id, args, &mut self.reply) {
                         Passed::No => run_request(core, id, args, &mut self.reply),
                         Passed::Yes | Passed::Look => Ran::Yes,
                     }

@@ -1,0 +1,300 @@
+//! The list of admission checks, from which both the slow path and the fast path derive.
+//!
+//! A [`Check`] cannot be written without saying when the fast path may skip it, and [`each`] is
+//! the only way to run one. So a new check cannot be forgotten for GET and SET.
+
+use holdfast_wire::resp::Protocol;
+use holdfast_wire::slot::Slot;
+
+use super::{comes_through_pauses, ends_queueing, is_admitted, refuse_in_subscriber_mode, route};
+use crate::config::Name;
+use crate::engine::acl;
+use crate::engine::clients::pause::PauseMode;
+use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::core::Core;
+use crate::engine::dispatch::backpressure;
+use crate::engine::dispatch::fast_path::PlainRequest;
+use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::keyspace::eviction;
+use crate::engine::persistence::{self, snapshot};
+use crate::engine::replication::receive::memory_limit;
+use crate::engine::replication::{self, failover};
+use crate::messages::reply::CommandError;
+
+/// One admission check.
+pub(super) struct Check {
+    /// The check itself, as the slow path runs it.
+    pub(super) decide: fn(&mut Core, &mut Request<'_>) -> Result<(), Stop>,
+    /// Asked once per pipeline. True only if `decide` admits every plain command of this client
+    /// that `passes` accepts, for as long as nothing but plain commands run.
+    /// `|_, _| false` is always correct, and turns the fast path off.
+    pub(super) is_idle: fn(&Core, &Client) -> bool,
+    /// The part that depends on the request, asked for each. False sends it to the slow path.
+    pub(super) passes: Option<fn(&mut Core, &mut PlainRequest<'_>) -> bool>,
+}
+
+/// Visits all checks until `visit` fails. The order decides which of two errors a client sees, and
+/// Redis' test suites depend on it.
+///
+/// This is a sequence of calls and not an array, so that every function pointer is a constant
+/// after inlining: the fast path pays nothing for a check without `passes`.
+#[allow(clippy::inline_always, reason = "see above")]
+#[inline(always)]
+pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(), E> {
+    visit(AUTHENTICATION)?;
+    visit(NO_MULTI)?;
+    visit(ACL)?;
+    visit(BUSY_SCRIPT)?;
+    visit(ROUTING)?;
+    visit(LOADING)?;
+    visit(MEMORY)?;
+    visit(DISK_ERROR)?;
+    visit(REPLICATION)?;
+    visit(SUBSCRIBER_MODE)?;
+    visit(STALE_REPLICA)?;
+    visit(LISTENING_CLIENT)?;
+    visit(TRANSACTION)?;
+    visit(PAUSE)?;
+    visit(BACKPRESSURE)?;
+    visit(LARGE_COPY)
+}
+
+/// A request on the slow path.
+pub(super) struct Request<'a> {
+    pub(super) id: ClientId,
+    pub(super) kind: ClientKind,
+    pub(super) db: usize,
+    pub(super) command: &'static Command,
+    pub(super) args: &'a [&'a [u8]],
+    /// ASKING came before it.
+    pub(super) asking: bool,
+    pub(super) in_multi: bool,
+    /// The command's flags; for EXEC, those that any queued command has.
+    pub(super) some_have: Flags,
+    /// The command's flags; for EXEC, those that every queued command has.
+    pub(super) all_have: Flags,
+    /// The slot of its keys, set by [`ROUTING`].
+    pub(super) slot: Option<Slot>,
+}
+
+impl Request<'_> {
+    fn may_write(&self) -> bool {
+        self.some_have.has(Flags::WRITE) || self.some_have.has(Flags::MAY_REPLICATE)
+    }
+
+    fn is_queued(&self) -> bool {
+        self.in_multi && !ends_queueing(self.command)
+    }
+
+    /// False for the replication stream and the loader, which the node's state never refuses.
+    fn is_external(&self) -> bool {
+        !self.kind.is_own()
+    }
+
+    /// While FAILOVER waits for its target, this node's role is open. Writes pause instead of
+    /// failing.
+    fn awaits_failover(&self, core: &Core) -> bool {
+        self.may_write() && failover::asks(core)
+    }
+}
+
+/// Why a request does not run now.
+pub(super) enum Stop {
+    Refuse(CommandError),
+    Queue,
+    Wait,
+}
+
+fn refuse_if(condition: bool, text: &'static str) -> Result<(), Stop> {
+    if condition { Err(Stop::Refuse(CommandError::new(text))) } else { Ok(()) }
+}
+
+fn refuse_with(error: Option<CommandError>) -> Result<(), Stop> {
+    error.map_or(Ok(()), |error| Err(Stop::Refuse(error)))
+}
+
+fn wait_if(condition: bool) -> Result<(), Stop> {
+    if condition { Err(Stop::Wait) } else { Ok(()) }
+}
+
+const AUTHENTICATION: Check = Check {
+    decide: |core, request| {
+        let is_in = core.clients.get(request.id).is_some_and(|client| is_admitted(core, client));
+        let is_needed = !request.command.flags.has(Flags::NO_AUTH);
+        refuse_if(!is_in && is_needed, "NOAUTH Authentication required.")
+    },
+    is_idle: is_admitted,
+    passes: None,
+};
+
+const NO_MULTI: Check = Check {
+    decide: |_, request| {
+        let is_refused = request.in_multi && request.command.flags.has(Flags::NO_MULTI);
+        refuse_if(is_refused, "ERR Command not allowed inside a transaction")
+    },
+    is_idle: |_, client| client.multi.is_none(),
+    passes: None,
+};
+
+const ACL: Check = Check {
+    decide: |core, request| {
+        let context = if request.in_multi { "multi" } else { "toplevel" };
+        acl::check(core, request.id, request.command, request.args, context)
+            .map_err(|denied| Stop::Refuse(acl::refusal(denied, request.command)))
+    },
+    is_idle: |_, client| client.user.is_unrestricted(),
+    passes: None,
+};
+
+const BUSY_SCRIPT: Check = Check {
+    decide: |core, request| {
+        let is_allowed = request.command.flags.has(Flags::ALLOW_BUSY);
+        if is_allowed { Ok(()) } else { refuse_with(core.scripts.busy_error()) }
+    },
+    is_idle: |core, _| core.scripts.running.is_none(),
+    passes: None,
+};
+
+const ROUTING: Check = Check {
+    decide: |core, request| {
+        let Request { id, command, args, asking, some_have, .. } = *request;
+        request.slot = route(core, id, command, args, asking, some_have).map_err(Stop::Refuse)?;
+        Ok(())
+    },
+    is_idle: |core, _| {
+        !core.replication.is_replica()
+            && (!core.is_cluster() || (core.routing.ok && !core.routing.lame))
+    },
+    passes: Some(|core, request| request.find_slot(core)),
+};
+
+const LOADING: Check = Check {
+    decide: |core, request| {
+        let is_refused = core.shared.stats.loading.get() != 0
+            && request.is_external()
+            && !request.all_have.has(Flags::LOADING);
+        refuse_if(is_refused, "LOADING Redis is loading the dataset in memory")
+    },
+    is_idle: |core, _| core.shared.stats.loading.get() == 0,
+    passes: None,
+};
+
+/// Evicts keys if necessary. A queued command takes memory, whatever it does.
+const MEMORY: Check = Check {
+    decide: |core, request| {
+        let is_refused = request.is_external()
+            && eviction::is_short(core)
+            && (request.some_have.has(Flags::DENYOOM) || request.is_queued());
+        refuse_with(is_refused.then(|| CommandError::OOM))
+    },
+    is_idle: |_, _| true,
+    passes: Some(|core, request| core.memory.limit == 0 || request.make_room(core)),
+};
+
+/// PING fails too, so that health checks notice.
+const DISK_ERROR: Check = Check {
+    decide: |core, request| {
+        let applies = request.is_external()
+            && (request.some_have.has(Flags::WRITE) || request.command.name == "ping");
+        if applies { refuse_with(persistence::refuse_write(core)) } else { Ok(()) }
+    },
+    is_idle: |core, _| persistence::refuse_write(core).is_none(),
+    passes: None,
+};
+
+/// A read-only replica, or `min-replicas-to-write`.
+const REPLICATION: Check = Check {
+    decide: |core, request| {
+        let applies = request.is_external()
+            && request.some_have.has(Flags::WRITE)
+            && !request.awaits_failover(core);
+        if applies { refuse_with(replication::refuse_write(core)) } else { Ok(()) }
+    },
+    is_idle: |core, _| {
+        !core.replication.is_replica() && core.config.int(Name::MinReplicasToWrite) == 0
+    },
+    passes: None,
+};
+
+const SUBSCRIBER_MODE: Check = Check {
+    decide: |core, request| {
+        if !request.is_external() {
+            return Ok(());
+        }
+        refuse_in_subscriber_mode(core, request.id, request.command).map_err(Stop::Refuse)
+    },
+    is_idle: |_, client| client.protocol != Protocol::Resp2 || client.subscriptions.is_empty(),
+    passes: None,
+};
+
+const STALE_REPLICA: Check = Check {
+    decide: |core, request| {
+        refuse_if(
+            memory_limit::refuses_stale_reads(core)
+                && request.is_external()
+                && !request.all_have.has(Flags::STALE)
+                && !request.awaits_failover(core),
+            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+        )
+    },
+    is_idle: |core, _| !core.replication.is_replica(),
+    passes: None,
+};
+
+/// The connection of a replica, or one in MONITOR mode.
+const LISTENING_CLIENT: Check = Check {
+    decide: |core, request| {
+        let only_listens =
+            request.kind == ClientKind::Replica || core.monitors.contains(&request.id);
+        let uses_keys = request.may_write() || request.some_have.has(Flags::READONLY);
+        let is_refused = only_listens && uses_keys && request.is_external();
+        refuse_if(is_refused, "ERR Replica can't interact with the keyspace")
+    },
+    is_idle: |core, client| client.kind != ClientKind::Replica && core.monitors.is_empty(),
+    passes: None,
+};
+
+const TRANSACTION: Check = Check {
+    decide: |_, request| if request.is_queued() { Err(Stop::Queue) } else { Ok(()) },
+    is_idle: |_, client| client.multi.is_none(),
+    passes: None,
+};
+
+const PAUSE: Check = Check {
+    decide: |core, request| {
+        let is_paused = match core.pauses.stops(core.now_ms) {
+            None => false,
+            Some(PauseMode::Writes) => request.may_write(),
+            Some(PauseMode::All) => true,
+        };
+        wait_if(is_paused && !comes_through_pauses(core, request.id, request.command))
+    },
+    is_idle: |core, _| core.pauses.stops(core.now_ms).is_none(),
+    passes: None,
+};
+
+/// A migration, the disk or a snapshot cannot keep up.
+const BACKPRESSURE: Check = Check {
+    decide: |core, request| {
+        wait_if(backpressure::must_wait(core, request.id, request.command, request.args))
+    },
+    is_idle: |core, _| {
+        core.migrations.locks.is_empty()
+            && !persistence::holds_writers(core)
+            && core.migrations.exports.lets_pass(core.now_ms)
+    },
+    passes: Some(|core, request| {
+        (request.command.has_one_key() || !core.migrations.exports.is_any())
+            && !snapshot::is_crowded(core)
+    }),
+};
+
+const LARGE_COPY: Check = Check {
+    decide: |core, request| {
+        wait_if(backpressure::must_copy(core, request.db, request.command, request.args))
+    },
+    is_idle: |_, _| true,
+    passes: Some(|core, request| {
+        !backpressure::must_copy(core, request.db, request.command, request.args)
+    }),
+};
