@@ -1,9 +1,7 @@
-//! The admin port: `/metrics`, `/livez`, `/readyz`, `/readyz/writes` and `/startupz` over HTTP.
+//! The HTTP thread: `/metrics`, `/livez`, `/readyz`, `/readyz/writes` and `/startupz`.
 //!
-//! It has a thread and a small tokio runtime of its own, so that a scrape neither waits for a
-//! command nor delays one. What it tells is read through one function at the moment of the
-//! request. It only reads: nothing that changes the node has a place here. Not known here: the
-//! threads that the facts come from.
+//! It has its own small tokio runtime, so a scrape neither waits for a command nor delays one. Each
+//! request reads the values that the other threads publish. No route changes the node.
 
 mod facts;
 pub mod health;

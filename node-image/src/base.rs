@@ -1,4 +1,5 @@
-//! Building blocks that depend on nothing else in this crate.
+//! Building blocks that depend on nothing else in this crate: clocks, counters, the effect log and
+//! durable file operations.
 
 pub(crate) mod buffer_budget;
 pub mod client_id;

@@ -1,4 +1,7 @@
-//! The entry points of `holdfast-node`: the server, the file checker and the command-line client.
+//! The entry points of `holdfast-node`.
+//!
+//! [`start`] reads the arguments, starts the threads and runs the server. [`check`] is `check-aof`
+//! and `check-rdb`. [`client`] is the command-line client that the image ships.
 
 pub mod check;
 pub mod client;

@@ -1,18 +1,20 @@
-//! The bus thread: sockets, timers and orders around the [`holdfast_cluster::Node`] value.
+//! The bus thread: it drives the cluster protocol ([`holdfast_cluster::Node`]) with sockets and
+//! timers.
 //!
-//! It owns the cluster links, the control port and the one `Node`, and it never runs a command on
-//! keys, so that a slow command is never a dead node. Each turn of its loop gathers what happened
-//! (packets, connects, timers, messages), gives it to the value one event at a time, and carries
-//! out what the value wants:
+//! It owns the cluster links, the operator's control port and the list of slot migration jobs. It
+//! never runs a command on keys, so a slow command never makes the node look dead.
 //!
-//!   sockets ──┐                            ┌── keeper: nodes.conf, answered by Persisted
+//! Each turn passes the events to the protocol one at a time, and carries out the result:
+//!
+//! ```text
+//!   sockets ──┐                            ┌── nodes.conf writer, which answers with Persisted
 //!   mailbox ──┼─ Event ─> Node ─> Ready ───┼── links: frames, connects, closes
-//!   timer ────┘                            ├── core: routing, role, pauses, answers
-//!                                          └── resolver: announced host names
+//!   timer ────┘                            ├── command thread: routing, role, pauses, replies
+//!                                          └── resolver: announced hostnames
+//! ```
 //!
-//! It never blocks: names are resolved on other threads, files are written by the keeper and the
-//! disk thread, and what needs keys is asked of the core and answered later. Not known here: the
-//! rules of the cluster, the keyspace.
+//! It never blocks. Other threads resolve names and write files. For anything that needs keys, it
+//! sends a message to the command thread and receives the answer later.
 
 mod actions;
 pub mod control;

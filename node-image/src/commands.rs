@@ -1,24 +1,24 @@
-//! What a command is, and what it is given when it runs.
+//! Command handlers and their table.
 //!
-//! Each file below `commands/` exports `pub const COMMANDS: &[Command]`; [`table`] joins these
-//! slices into the one table that routing, COMMAND, ACL categories and the docs read.
+//! Each family's file exports `pub const COMMANDS: &[Command]`. [`table`] joins these slices into
+//! the one table that dispatch, COMMAND, ACL categories and the reference pages read.
 //!
-//! A handler gets a [`crate::engine::dispatch::context::Ctx`] and the whole request (`args[0]` is
-//! the command's name, for a subcommand `args[1]` is the subcommand's). It reads and writes
-//! `ctx.core.store`, writes its reply into `ctx.reply`, and gives `Ok(Outcome::Done)`. A client's
-//! mistake is an `Err(CommandError)`: whatever was written to the reply is then cut off and the
-//! error is sent.
+//! A handler receives a [`Ctx`] and the whole request: `args[0]` is the command's name, and
+//! `args[1]` is a subcommand's. It uses `ctx.core.store`, writes its reply to `ctx.reply`, and
+//! returns `Ok(Outcome::Done)`. For a client's mistake it returns a [`CommandError`], which
+//! replaces whatever it has written to the reply.
 //!
-//! **A handler that changed something says so twice**: what a replica must run
-//! ([`crate::engine::dispatch::context::Ctx::effect_verbatim`] or
-//! [`crate::engine::dispatch::context::Ctx::effect`]), and which key it touched
-//! ([`crate::engine::dispatch::context::Ctx::touched`], for WATCH and for clients that block on the
-//! key). A handler that changed nothing says nothing. Whoever listens to keyspace notifications
-//! hears of it by [`crate::engine::dispatch::context::Ctx::notify`] (and, where the last element of
-//! a collection may have gone, [`crate::engine::dispatch::context::Ctx::notify_if_gone`]).
+//! **A handler that changes data must report two things**, and one that changes nothing reports
+//! neither:
 //!
-//! Checked before a handler runs: arity, authentication, transaction state, keys in one slot,
-//! slot served here, write on a replica, memory, disk errors. Not known here: sockets.
+//! - what a replica must run, with [`Ctx::effect_verbatim`] or [`Ctx::effect`];
+//! - which key it changed, with [`Ctx::touched`], for WATCH and for blocked clients.
+//!
+//! It sends keyspace notifications with [`Ctx::notify`], and with [`Ctx::notify_if_gone`] if it may
+//! have removed the last element of a collection.
+//!
+//! [`crate::engine::dispatch`] has already checked arity, authentication, permissions, routing, the
+//! node's role, memory and disk errors when a handler runs.
 
 pub mod acl;
 pub mod bitmap;

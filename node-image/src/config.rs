@@ -1,9 +1,11 @@
-//! The node's configuration: one value, read from a file, the command line and CONFIG SET.
+//! The node's configuration, and the process settings that follow from it.
 //!
-//! [`table`] says once what there is; [`file`] reads and rewrites redis.conf's format. A [`Config`]
-//! is immutable once published: the core makes a new one for each CONFIG SET, and every thread
-//! sees the newest through [`crate::messages::shared::Shared`]. Not known here: what a directive
-//! brings about, except for secrets, which are read from the files that the directives name.
+//! [`table`] defines each directive once. [`mod@file`] reads and rewrites the redis.conf format. A
+//! [`Config`] is immutable once published: CONFIG SET makes a new one, and every thread reads the
+//! latest from [`crate::messages::shared::Shared`]. Secrets are read from the files that the
+//! directives name.
+//!
+//! The process settings are logging, the open file limit, CPU affinity and the allocator.
 
 pub(crate) mod allocator;
 pub(crate) mod cpu_affinity;

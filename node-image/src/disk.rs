@@ -1,12 +1,13 @@
-//! The disk thread's vocabulary, and what the core does with its answers.
+//! The disk threads: they write and read the append-only file, snapshots and nodes.conf.
 //!
 //! ```text
-//!   core  --Append, NextIncrement, ...-->  disk thread  --Written, Synced, ...------->  core
-//!   bus   --Keep------------------------->    keeper    --Persisted----------------->   bus
-//!   core  --batches of entries---------->  encoder of a snapshot  --pieces----------->  core
+//!   command thread ── Append, ... ──> disk thread ─────── Written, Synced ──> command thread
+//!   command thread ── keys ─────────> snapshot encoder ── chunks ───────────> command thread
+//!   bus thread ────── Keep ─────────> nodes.conf writer ─ Persisted ────────> bus thread
 //! ```
 //!
-//! Not known here: the format of what is written.
+//! This file defines the requests to the disk thread and the file paths.
+//! [`crate::engine::persistence`] decides what to write. `holdfast-store` has the file formats.
 
 pub mod aof_files;
 pub mod batch_writer;

@@ -1,4 +1,21 @@
 //! The state of the command thread, and everything that acts on it.
+//!
+//! [`core::Core`] holds all of that state as one value, without locks. Each module below owns some
+//! of its fields. The modules of this layer call each other freely. They talk to other threads
+//! through [`crate::messages`], and they reach handlers only through the command table that the
+//! core holds.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`dispatch`] | Parses, admits and runs requests |
+//! | [`clients`] | Connections, their output, blocking, WATCH, Pub/Sub and tracking |
+//! | [`keyspace`] | Typed key access, expiry, eviction and notifications |
+//! | [`acl`] | Users and permissions |
+//! | [`persistence`] | Decides what is written to disk, and holds replies until it is |
+//! | [`replication`] | Serves replicas and follows a primary |
+//! | [`migration`] | Exports and imports the keys of migrating slots |
+//! | [`scripting`] | EVAL and functions |
+//! | [`stats`] | Latency, slow log, and statistics per command and slot |
 
 pub mod acl;
 pub mod clients;

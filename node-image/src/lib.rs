@@ -1,25 +1,27 @@
-//! The cluster node: a Redis-Cluster-compatible server.
+//! The Holdfast node: a server that is compatible with Redis Cluster.
 //!
-//! This crate is the shell around three values that know no I/O: the store (`holdfast-store`), the
-//! cluster protocol (`holdfast-cluster`) and the wire formats (`holdfast-wire`). In reading order:
+//! This crate adds sockets, files and threads to three crates without I/O: the keyspace
+//! (`holdfast-store`), the cluster protocol (`holdfast-cluster`) and the wire formats
+//! (`holdfast-wire`).
 //!
-//! - [`cli::start`]: from arguments to running threads; [`config`], [`messages::shared`],
-//!   [`messages`]
-//! - [`server`]: one turn of the core; [`engine::core`]: what a core is; [`engine::clients`],
-//!   [`engine::clients::output`], [`engine::clients::memory`]; [`net::transport`] and [`net::tls`]:
-//!   connections in the clear and secured
-//! - [`engine::dispatch`]: from a request to a reply; [`commands`]: the table and each command;
-//!   [`engine::dispatch::keys`], [`engine::clients::blocked`], [`engine::clients::watch`],
-//!   [`engine::clients::pause`]; [`engine::clients::pubsub`], [`engine::keyspace::notify`],
-//!   [`engine::clients::tracking`], [`engine::clients::monitor`], [`engine::oom_score`]
-//! - [`engine::scripting`]: Lua, and what its scripts may reach
-//! - [`base::effect_log`]: what changed, for [`engine::replication`], [`engine::persistence`] and
-//!   [`engine::migration`]
-//! - the other threads: [`cluster_bus`], [`disk`], [`admin`]; the control port is served by the bus
-//!   thread
-//! - [`config::open_files`]: how many connections there may be; `processors`: where threads may run
-//! - the end: [`engine::shutdown`]
-//! - programs of their own: [`cli::check`] for files, [`cli::client`] for people
+//! Its modules are layers. A layer imports only from those below it, which `tests/tidy` enforces.
+//!
+//! | Layer | Job |
+//! |---|---|
+//! | [`cli`] | Entry points: the server, the file checker and the command-line client |
+//! | [`server`] | The event loop of the command thread |
+//! | [`commands`] | Command handlers and their table |
+//! | [`engine`] | The state of the command thread: dispatch, clients, persistence, replication |
+//! | [`admin`] | The HTTP thread: metrics and probes |
+//! | [`cluster_bus`] | The bus thread, the control port and slot migration jobs |
+//! | [`disk`] | The disk threads: append-only file, snapshots, nodes.conf |
+//! | [`lua`] | The Lua runtime and its libraries |
+//! | [`messages`] | What threads send to each other and share |
+//! | [`net`] | Sockets, TLS and name resolution |
+//! | [`config`] | Directives, logging and process settings |
+//! | [`base`] | Clocks, counters, the effect log and durable file operations |
+//!
+//! `docs/development/code-tour.md` follows a SET through them.
 
 pub mod admin;
 pub mod base;

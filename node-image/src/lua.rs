@@ -1,4 +1,7 @@
-//! The Lua runtime and the libraries that scripts can use.
+//! The Lua 5.1 runtime, its sandbox, and the libraries that scripts can use.
+//!
+//! This layer does not know the keyspace. A script reaches it through the `Host` trait, which
+//! [`crate::engine::scripting`] implements.
 
 pub(crate) mod api;
 mod bulk;

@@ -1,9 +1,7 @@
-//! What the node's threads say to each other.
+//! What the node's threads send to each other, and the state that they share ([`shared`]).
 //!
-//! Each thread has a mailbox: core, bus, disk, keeper of nodes.conf. A message is moved, never
-//! shared; nobody waits for an answer: it comes as a message of its own. The vocabulary of a thread
-//! lives with the thread ([`crate::cluster_bus`], [`crate::disk`]), the envelopes are here. Not
-//! known here: what the messages bring about.
+//! The command thread, the bus thread, the disk thread and the nodes.conf writer each have a
+//! mailbox. Sending never blocks. An answer arrives as a message of its own.
 
 pub mod bus;
 pub mod cluster_reply;

@@ -1,4 +1,8 @@
-//! Sockets, TLS and name resolution.
+//! Sockets, TLS and name resolution, for all threads.
+//!
+//! [`transport`] makes plain and TLS connections look the same. [`listen`] opens listening sockets.
+//! `buffered` is the non-blocking connection of the bus thread, and `peer` is the blocking
+//! connection of a migration thread.
 
 pub(crate) mod buffered;
 pub mod listen;

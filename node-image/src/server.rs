@@ -1,15 +1,17 @@
-//! One turn of a core: what came in, what is due, what goes out.
+//! The event loop of the command thread. It owns the poll, and accepts, reads and writes clients.
 //!
-//!   wait -> mailbox -> sockets -> clients that may go on -> what is due -> end of turn -> replies
+//! One turn of the loop:
 //!
-//! The end of a turn is where everybody who reads the effect log has a look (file, replicas,
-//! migrations), before any reply of the turn leaves; so one write and one fsync serve all clients
-//! of the turn. Sockets are edge-triggered: who stops reading before the socket is empty is put on
-//! a list and read again in the next turn.
+//! ```text
+//!   wait -> mailbox -> sockets -> resumed clients -> timers -> end of turn -> replies
+//! ```
 //!
-//! Tokens: 0 the mailbox, 1.. listeners, [`REPLICATION_TOKENS`] belong to that module, clients
-//! begin
-//! at [`CLIENT_TOKENS`] with their place in the slab. Not known here: what requests say.
+//! At the end of a turn, the append-only file, the replicas and slot migrations read the effect
+//! log. Only then do the turn's replies leave, so one write and one fsync serve all clients of the
+//! turn.
+//!
+//! Sockets are edge-triggered. A client that was not read to the end is put on a list, and is read
+//! again in the next turn. [`crate::net::tokens`] assigns the poll tokens.
 
 pub(crate) mod accept;
 pub(crate) mod busy_script;

@@ -185,7 +185,7 @@ const MEMORY: Check = Check {
         let is_refused = request.is_external()
             && eviction::is_short(core)
             && (request.some_have.has(Flags::DENYOOM) || request.is_queued());
-        refuse_with(is_refused.then(|| CommandError::OOM))
+        if is_refused { Err(Stop::Refuse(CommandError::OOM)) } else { Ok(()) }
     },
     is_idle: |_, _| true,
     passes: Some(|core, request| core.memory.limit == 0 || request.make_room(core)),
