@@ -297,7 +297,7 @@ async fn perform(
 ) -> Result<(), ActError> {
     let result = if ctx.leadership.is_valid() {
         match effect {
-            Effect::NodeCommand(order) => nodes::send(ctx, observation, order).await,
+            Effect::Order(order) => nodes::send(ctx, observation, order).await,
             other => kube::perform(ctx, observation, other).await,
         }
     } else {

@@ -70,7 +70,7 @@ pub enum Effect {
     /// An event.
     Publish(EventNote),
     /// A command to a node.
-    NodeCommand(NodeCommand),
+    Order(NodeCommand),
 }
 
 /// What can be deleted.
@@ -137,14 +137,14 @@ impl Effect {
             Self::Annotate(..) => "Annotate",
             Self::Status(_) => "Status",
             Self::Publish(_) => "Publish",
-            Self::NodeCommand(_) => "Order",
+            Self::Order(_) => "Order",
         }
     }
 
     /// The pod whose node is told something.
     pub fn pod(&self) -> Option<String> {
         match self {
-            Self::NodeCommand(order) => Some(order.at.pod.clone()),
+            Self::Order(order) => Some(order.at.pod.clone()),
             _ => None,
         }
     }
@@ -165,7 +165,7 @@ impl Effect {
             Self::Annotate(name, Some(value)) => format!("set the annotation {name} to {value}"),
             Self::Status(_) => "write the status".to_owned(),
             Self::Publish(event) => format!("publish the event {}", event.reason),
-            Self::NodeCommand(order) => {
+            Self::Order(order) => {
                 format!("send {} to {}", shortened(&order.words.join(" ")), order.at.pod)
             }
         }
@@ -293,7 +293,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
 fn repair(at: &Address, slots: &SlotSet, action: SlotRepair) -> Vec<Effect> {
     let ranged = |head: &[&str]| {
         let words = head.iter().map(|word| (*word).to_owned()).chain(bounds(slots)).collect();
-        Effect::NodeCommand(NodeCommand { at: at.clone(), words, already: &[] })
+        Effect::Order(NodeCommand { at: at.clone(), words, already: &[] })
     };
     let set = |change, id: NodeId| ranged(&["HOLDFAST", "SETSLOTS", change, &id.to_string()]);
     let bump = command(at, &["CLUSTER", "BUMPEPOCH"]);
@@ -325,12 +325,12 @@ fn failover(at: &Address, mode: FailoverMode) -> Effect {
 
 fn command(at: &Address, words: &[&str]) -> Effect {
     let words = words.iter().map(|w| (*w).to_owned()).collect();
-    Effect::NodeCommand(NodeCommand { at: at.clone(), words, already: &[] })
+    Effect::Order(NodeCommand { at: at.clone(), words, already: &[] })
 }
 
 fn command_or(at: &Address, words: &[&str], already: &'static [&'static str]) -> Effect {
     let words = words.iter().map(|w| (*w).to_owned()).collect();
-    Effect::NodeCommand(NodeCommand { at: at.clone(), words, already })
+    Effect::Order(NodeCommand { at: at.clone(), words, already })
 }
 
 fn command_of(
@@ -340,7 +340,7 @@ fn command_of(
     tail: impl IntoIterator<Item = String>,
 ) -> Effect {
     let words = head.map(str::to_owned).into_iter().chain(middle).chain(tail).collect();
-    Effect::NodeCommand(NodeCommand { at: at.clone(), words, already: &[] })
+    Effect::Order(NodeCommand { at: at.clone(), words, already: &[] })
 }
 
 /// Inclusive bounds of each run of slots, one word each.
@@ -399,7 +399,7 @@ mod tests {
     fn words(step: &Step) -> Vec<String> {
         let effects = effects_of(step, &object());
         let order = |e: &Effect| match e {
-            Effect::NodeCommand(order) => format!("{}: {}", order.at.pod, order.words.join(" ")),
+            Effect::Order(order) => format!("{}: {}", order.at.pod, order.words.join(" ")),
             other => other.in_prose(),
         };
         effects.iter().map(order).collect()
@@ -454,7 +454,7 @@ mod tests {
         let node_id = "b".repeat(40).parse().unwrap();
         let step = Step::Forget { on: address("cache-0-0"), node_id };
         let effects = effects_of(&step, &object());
-        let Some(Effect::NodeCommand(order)) = effects.first() else { unreachable!("{effects:?}") };
+        let Some(Effect::Order(order)) = effects.first() else { unreachable!("{effects:?}") };
         assert_eq!(order.already, ["ERR Unknown node"]);
     }
 
@@ -462,7 +462,7 @@ mod tests {
     fn a_node_that_has_met_others_needs_no_first_epoch_any_more() {
         let step = Step::SetConfigEpoch { on: address("cache-0-0"), epoch: 1 };
         let effects = effects_of(&step, &object());
-        let Some(Effect::NodeCommand(order)) = effects.first() else { unreachable!("{effects:?}") };
+        let Some(Effect::Order(order)) = effects.first() else { unreachable!("{effects:?}") };
         let refusal = "ERR The user can assign a config epoch only when the node does not know any \
                        other node.";
         assert!(order.already.iter().any(|already| refusal.starts_with(already)));

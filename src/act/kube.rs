@@ -102,7 +102,7 @@ pub(super) async fn perform(
         Effect::Publish(note) => {
             within(&what, ctx.events.publish(&ctx.client, &observation.object, note)).await
         }
-        Effect::NodeCommand(_) => Ok(()),
+        Effect::Order(_) => Ok(()),
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) async fn send(
     observation: &Observation,
     command: &NodeCommand,
 ) -> Result<(), ActError> {
-    let what = || Effect::NodeCommand(command.clone()).in_prose();
+    let what = || Effect::Order(command.clone()).in_prose();
     // The plan names a pod and a node id; the address must still be that of the pod observed.
     let pod = observation
         .observed
