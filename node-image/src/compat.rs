@@ -240,7 +240,9 @@ mod methods {
     #[doc(hidden)]
     impl Core {
         pub fn new(parts: Parts) -> Self {
-            Core::with_commands(parts, table::get())
+            let mut core = Core::with_commands(parts, table::get());
+            core.serve_while_busy = crate::server::busy_script::serve_others;
+            core
         }
     }
 
