@@ -5,7 +5,6 @@
 //! Process id, role, time (UTC), level (`.` debug, `-` verbose, `*` notice, `#` warning), text.
 //! Tests and tools wait for some of these lines. Not known here: who logs what.
 
-use std::fmt::Write as _;
 use std::fs::{File, metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use jiff::Timestamp;
 use tracing::{Event, Level, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::fmt::FmtContext;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
@@ -152,32 +152,8 @@ where
 
 /// `23 Nov 2026 09:15:00.123`, UTC.
 fn timestamp(unix_ms: u64) -> String {
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let (seconds, millis) = (unix_ms / 1000, unix_ms % 1000);
-    let (year, month, day) = civil_date((seconds / 86_400) as i64);
-    let month = MONTHS.get(month - 1).copied().unwrap_or("???");
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
-    let mut text = String::new();
-    let _ = write!(text, "{day:02} {month} {year} {hour:02}:{minute:02}:{second:02}.{millis:03}");
-    text
-}
-
-/// Year, month (from 1) and day of a day that is so many days after 1 January 1970.
-///
-/// Years are counted from 1 March, so that the leap day is the last one; an era is 400 years.
-fn civil_date(days: i64) -> (i64, usize, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, usize::try_from(month).unwrap_or(1), day)
+    let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX).strftime("%d %b %Y %H:%M:%S.%3f").to_string()
 }
 
 #[cfg(test)]
@@ -188,9 +164,10 @@ mod tests {
 
     #[test]
     fn days_have_the_dates_of_the_calendar() {
-        assert_eq!(civil_date(0), (1970, 1, 1));
-        assert_eq!(civil_date(11_016), (2000, 2, 29));
-        assert_eq!(civil_date(11_017), (2000, 3, 1));
+        const DAY_MS: u64 = 86_400_000;
+        assert_eq!(timestamp(0), "01 Jan 1970 00:00:00.000");
+        assert_eq!(timestamp(11_016 * DAY_MS), "29 Feb 2000 00:00:00.000");
+        assert_eq!(timestamp(11_017 * DAY_MS), "01 Mar 2000 00:00:00.000");
         assert_eq!(timestamp(1_795_424_461_007), "23 Nov 2026 09:01:01.007");
     }
 
