@@ -1,6 +1,6 @@
 //! Scripts: the Lua state, the scripts that are known by their digest, and the one that runs.
 //!
-//!   EVAL body --digest--> cache --function--> session --redis.call--> execute::from_script
+//!   EVAL body --digest--> cache --function--> session --redis.call--> dispatch::from_script
 //!        `------------- recent -------------^
 //!
 //! What SCRIPT LOAD brought stays until SCRIPT FLUSH. A body that only EVAL brought is remembered
