@@ -1,0 +1,32 @@
+# shellcheck shell=bash
+# Runs the end-to-end tests on the Kubernetes of tests/rig.
+
+# Without this, Go's compiler spends a quarter of its time on garbage collection.
+make_rig() { GOGC=400 tests/rig/build; }
+
+make_tests() { cargo test --locked --workspace --no-run; }
+
+in_rig() { HOLDFAST_E2E_CONTEXT=holdfast-rig tests/rig/exec "$@"; }
+
+# rig_up IMAGE_ARCHIVE...: an empty cluster of three Kubernetes nodes that have these images.
+rig_up() {
+  need rig
+  # shellcheck disable=SC2034  # read by `finish`
+  CLEAN_UP=tests/rig/down
+  tests/rig/down
+  tests/rig/up --nodes 3
+  tests/rig/load "$@"
+}
+
+# Installs the chart with the images tagged "ci".
+install_chart() {
+  in_rig helm install holdfast charts/holdfast --namespace holdfast-system --create-namespace \
+    --wait --timeout 120s --set image.tag=ci --set nodeImage.tag=ci --set clusterWide=true
+}
+
+# end_to_end FILTER...: with --workspace, so that the features match and nothing is compiled again.
+end_to_end() {
+  need tests
+  in_rig cargo test --offline --locked --workspace --test kubernetes -- \
+    --ignored --test-threads=1 --nocapture "$@"
+}

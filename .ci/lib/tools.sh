@@ -1,0 +1,47 @@
+# shellcheck shell=bash
+# Installs what CI needs beyond Rust, on Debian 12 as root. What is already there is kept.
+
+# PROGRAM:PACKAGE
+DEBIAN_TOOLS=(redis-server:redis-server redis-cli:redis-tools buildah:buildah tclsh:tcl node:nodejs
+  npm:npm javac:default-jdk-headless mvn:maven strace:strace pgrep:procps cc:build-essential
+  openssl:openssl shellcheck:shellcheck)
+TOOLS=$CACHE/tools
+export HOLDFAST_PYTHON=$TOOLS/venv/bin/python HOLDFAST_CHECKOV=$TOOLS/venv/bin/checkov
+PATH=$PATH:$TOOLS/conda/bin:$TOOLS/prometheus/usr/bin
+PATH=${KUBE_CACHE:-$HOME/.cache/holdfast-kubernetes}/bin:$PATH
+
+make_tools() {
+  local tool missing=()
+  # Debian 12's Go is too old for Kubernetes, and it has no micromamba.
+  for tool in go micromamba; do
+    command -v $tool >/dev/null || {
+      echo "$tool is not on PATH: install Go 1.26 or later and micromamba, then run again."
+      return 1
+    }
+  done
+  for tool in "${DEBIAN_TOOLS[@]}"; do
+    command -v "${tool%%:*}" >/dev/null || missing+=("${tool##*:}")
+  done
+  python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
+  if [ ${#missing[@]} -gt 0 ] || ! command -v promtool; then
+    apt-get update -qq || true
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}"
+  fi
+  if ! command -v promtool; then
+    # Unpacked, not installed: the package would start a service.
+    mkdir -p "$TOOLS/prometheus"
+    (cd "$TOOLS/prometheus" && apt-get download -qq prometheus && dpkg-deb -x prometheus_*.deb .)
+  fi
+  command -v actionlint ||
+    micromamba create -q -y -p "$TOOLS/conda" --override-channels -c conda-forge actionlint
+  [ -x "$HOLDFAST_PYTHON" ] || python3 -m venv "$TOOLS/venv"
+  "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5'
+  # These use apt too, which cannot run twice at once, so they are not left to the background.
+  tests/rig/build pause helm helm4
+  for tool in redis-source redis7 valkey8 valkey9 tcl; do tests/compat/suites/fetch $tool; done
+}
+
+step_tools() {
+  need tools
+  cargo fetch --locked
+}
