@@ -29,7 +29,7 @@ pub const LABEL_ROLE: &str = "holdfast.dev/role";
 pub const LABEL_REVISION: &str = "holdfast.dev/revision";
 /// Annotation of a cluster: whenever its value changes, every pod is replaced, one at a time.
 pub const ANNOTATION_RESTART: &str = "holdfast.dev/restart";
-/// Annotation of a cluster with the revision for which primaries may hand over, where
+/// Annotation of a cluster with the revision for which primaries may switch over, where
 /// `update.primary` is `Supervised`.
 pub const ANNOTATION_APPROVED: &str = "holdfast.dev/approve-update";
 /// Annotation of a cluster with the names of pods that are left as they are, as a JSON list.

@@ -90,7 +90,7 @@ pub fn identity(pod_name: Option<String>) -> String {
 /// Runs the operator until `stopped` turns true.
 ///
 /// # Errors
-/// When it cannot start. Once it runs, it mends what can be mended and goes on.
+/// When it cannot start. Once it runs, it retries after errors.
 pub async fn run(
     client: Client,
     options: Options,

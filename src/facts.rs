@@ -40,7 +40,7 @@ pub struct Observed {
     pub stateful_sets: Vec<StatefulSetFact>,
     /// Pods of this cluster, ordered by name.
     pub pods: Vec<PodFact>,
-    /// Pods that the operator has seen in its life and that are no longer there, with the last
+    /// Pods that the operator has seen since it started and that are no longer there, with the last
     /// that was known of them, for as long as a node still speaks of them. Their view is `Silent`
     /// since they went. Empty after a restart of the operator.
     pub departed: Vec<PodFact>,
@@ -209,8 +209,8 @@ pub struct PodFact {
     pub oom_kills: Vec<OomKill>,
     /// What the node said.
     pub view: NodeView,
-    /// The last life of this pod's node that the operator itself has spoken with: which process
-    /// of which container had which id. `None` when it never has.
+    /// The last incarnation of this pod's node that the operator itself has spoken with: which
+    /// process of which container had which id. `None` when it never has.
     pub incarnation: Option<Incarnation>,
 }
 
@@ -237,12 +237,12 @@ pub struct EndedContainer {
     pub finished_at_ms: i64,
 }
 
-/// One life of a node.
+/// One incarnation of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incarnation {
     /// Id of the node.
     pub node_id: NodeId,
-    /// Id of the process' life.
+    /// Boot id of the process.
     pub boot_id: String,
     /// Id of the container that ran when this was learned.
     pub container_id: String,
@@ -264,8 +264,8 @@ pub enum NodeView {
     Answered {
         /// The node's own view.
         state: Box<NodeState>,
-        /// Milliseconds for which the same life (boot id) has been answering with the same boot
-        /// state, as far as this operator remembers.
+        /// Milliseconds for which the same incarnation (boot id) has been answering with the same
+        /// boot state, as far as this operator remembers.
         for_ms: u64,
     },
 }
@@ -304,7 +304,7 @@ pub struct VolumeFact {
     pub requested_bytes: u64,
     /// Bytes that it has; 0 while it has no volume.
     pub capacity_bytes: u64,
-    /// Its file system can only be made larger when the pod starts anew.
+    /// Its file system can only be made larger when the pod restarts.
     pub waits_for_restart: bool,
     /// It is being deleted.
     pub deleting: bool,

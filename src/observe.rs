@@ -39,7 +39,7 @@ const FAILOVER_WINDOW_MS: u64 = 5000;
 pub struct Observation {
     /// Which cluster.
     pub key: ClusterKey,
-    /// The object, with its wish and its last status.
+    /// The object, with its spec and its last status.
     pub object: Arc<RedisCluster>,
     /// The facts.
     pub observed: Observed,

@@ -51,7 +51,7 @@ pub struct Plan {
     /// Steps, in the order in which they shall be tried. A step that fails does not keep the
     /// following ones from being tried.
     pub steps: Vec<Step>,
-    /// What keeps the world from being as wished, beside the steps.
+    /// What keeps the world from being as desired, beside the steps.
     pub waiting_on: Vec<Waiting>,
 }
 
@@ -116,7 +116,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     plan
 }
 
-/// What is done although the wish is invalid: a dead primary is replaced, a deleted object is let
+/// What is done although the spec is invalid: a dead primary is replaced, a deleted object is let
 /// go, and nothing else. A mistyped option must not cost a cluster that cannot elect its failover.
 pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let mut plan = Plan::default();

@@ -54,7 +54,7 @@ pub struct Report {
     pub events: Vec<EventNote>,
 }
 
-/// Reports on an object whose wish makes sense.
+/// Reports on an object whose spec makes sense.
 pub fn report(
     object: &RedisCluster,
     cluster: &ValidatedCluster,
@@ -145,7 +145,7 @@ fn date(at_ms: i64) -> String {
     Timestamp::from_millisecond(at_ms).map(|at| at.to_string()).unwrap_or_default()
 }
 
-/// Reports on an object whose wish does not make sense: that, and whether the cluster serves, which
+/// Reports on an object whose spec does not make sense: that, and whether the cluster serves, which
 /// alerts go by.
 pub fn report_invalid(
     object: &RedisCluster,
@@ -173,7 +173,7 @@ pub fn report_invalid(
     let (mut verdicts, mut incidents) = (vec![ready], Vec::new());
     if standing.formed {
         let topology = Topology::new(&cluster.name, &standing.cluster_id, observed);
-        // The counts of this wish are not carried out, and may not even be readable.
+        // The counts of this spec are not carried out, and may not even be readable.
         let pods = observed.stateful_sets.iter().map(|set| set.replicas).min().unwrap_or(1);
         let (shards, replicas_per_shard) =
             (existing_shards(observed) as u16, pods.saturating_sub(1));
@@ -187,7 +187,7 @@ pub fn report_invalid(
         status.slots = slot_counts(&topology);
         incidents = history.write(&mut status);
     }
-    // The rest is about the wish, and stays as it was for the last one that made sense.
+    // The rest is about the spec, and stays as it was for the last one that made sense.
     let judged = conditions::merge(&standing.conditions, &verdicts, generation, observed.at_ms);
     status.conditions.retain(|old| judged.iter().all(|new| new.type_ != old.type_));
     status.conditions.splice(0..0, judged);

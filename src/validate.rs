@@ -40,7 +40,7 @@ pub struct Defaults {
     pub has_dns: bool,
 }
 
-/// Images as `repository:tag` for a wish that names none. A new operator brings a new one, and must
+/// Images as `repository:tag` for a spec that names none. A new operator brings a new one, and must
 /// not replace pods by that alone: only a restart that is asked for takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DefaultImage {
@@ -50,7 +50,7 @@ pub struct DefaultImage {
     pub after_restart: String,
 }
 
-/// A wish without holes and contradictions.
+/// A spec without holes and contradictions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedCluster {
     /// Name of the object.
@@ -69,7 +69,7 @@ pub struct ValidatedCluster {
     pub replicas_per_shard: u16,
     /// Image reference.
     pub image: String,
-    /// What is taken where the wish leaves the image open.
+    /// What is taken where the spec leaves the image open.
     pub open_image: DefaultImage,
     /// When the image is pulled.
     pub pull_policy: PullPolicy,
@@ -119,11 +119,11 @@ pub struct ValidatedCluster {
     pub budgets: bool,
     /// How pods of an outdated revision are replaced.
     pub update: Update,
-    /// Bytes that a replica may lag behind when its primary hands over to it.
+    /// Bytes that a replica may lag behind when its primary switches over to it.
     pub max_lag_bytes: u64,
     /// What is asked for by the annotation `holdfast.dev/restart`; empty without one.
     pub restart: String,
-    /// The revision for which primaries may hand over; `None` when nobody has to allow it.
+    /// The revision for which primaries may switch over; `None` when nobody has to allow it.
     pub approved: Option<String>,
     /// Pods that are left as they are, by the annotation `holdfast.dev/fenced-nodes`.
     pub fenced: BTreeSet<String>,
@@ -156,7 +156,7 @@ pub struct ValidatedCluster {
 }
 
 impl ValidatedCluster {
-    /// Stands for the wish for a restart in the status; empty for none.
+    /// Stands for the restart request in the status; empty for none.
     pub fn restart_mark(&self) -> String {
         mark_of(&self.restart)
     }
@@ -427,7 +427,7 @@ fn mark_of(annotation: &str) -> String {
     }
 }
 
-/// The wished image; `open` stands in for what the wish leaves out.
+/// The desired image; `open` stands in for what the spec leaves out.
 pub(crate) fn image(wish: &Image, open: &str) -> String {
     let (repository, tag) = open.rsplit_once(':').unwrap_or((open, "latest"));
     let repository = wish.repository.as_deref().unwrap_or(repository);

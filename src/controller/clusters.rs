@@ -35,16 +35,17 @@ use crate::runtime::metrics::{ClusterLabels, ConditionLabels};
 use crate::runtime::{OperatorContext, now_ms};
 use crate::validate::fnv64;
 
-/// Time to the next look while something has just changed.
+/// Time to the next reconcile while something has just changed.
 const SOON: Duration = Duration::from_millis(200);
 
-/// Longest time to the next look while something is not as wished.
+/// Longest time to the next reconcile while something is not as desired.
 const LATER: Duration = Duration::from_secs(5);
 
-/// Time to the next look at rest.
+/// Time to the next reconcile at rest.
 const AT_REST: Duration = Duration::from_secs(15);
 
-/// Shortest time between the starts of two looks, so that a burst of events becomes one look.
+/// Shortest time between the starts of two reconciles, so that a burst of events becomes one
+/// reconcile.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// The same while steps are repeated in vain.
@@ -151,7 +152,7 @@ async fn reconcile_loop(
     key
 }
 
-/// Whether a look waits for its turn.
+/// Whether a reconcile waits for its turn.
 enum Priority {
     None,
     /// Until something wakes the cluster.
@@ -185,7 +186,7 @@ impl Permits {
     }
 }
 
-/// A look that waits for silent nodes gives its turn away meanwhile.
+/// A reconcile that waits for silent nodes gives its turn away meanwhile.
 async fn in_turn<T>(turn: Option<Permit<'_>>, pass: impl Future<Output = T>) -> T {
     let (_begun, turn) = turn.unzip();
     let mut pass = std::pin::pin!(pass);
@@ -208,7 +209,7 @@ struct Backoff {
 }
 
 impl Backoff {
-    /// Time to the next look, if nothing wakes the cluster before.
+    /// Time to the next reconcile, if nothing wakes the cluster before.
     fn after(&mut self, pass: &Pass, soon: bool, now: Instant) -> Duration {
         self.errors_since = None;
         let plan = &pass.plan;
@@ -231,7 +232,7 @@ impl Backoff {
         (unchanged / 8).clamp(SOON, LATER)
     }
 
-    /// Shortest time between the starts of two looks, whatever wakes the cluster.
+    /// Shortest time between the starts of two reconciles, whatever wakes the cluster.
     fn min_interval(&self) -> Duration {
         self.min_interval.max(INTERVAL_MIN)
     }
@@ -321,7 +322,7 @@ mod tests {
         Pass { plan: Plan { steps: Vec::new(), waiting_on: vec![waiting] }, ..Pass::default() }
     }
 
-    /// The story: nothing was left to do but for gossip to arrive, and Ready was told 15 s late.
+    /// Regression: nothing was left to do but for gossip to arrive, and Ready was told 15 s late.
     #[test]
     fn nodes_that_have_yet_to_agree_are_looked_at_again_soon() {
         let pass = Pass { is_under_way: true, ..Pass::default() };

@@ -18,7 +18,7 @@ use super::api::Api;
 /// How often a followed file is looked at.
 const FOLLOW_PERIOD: Duration = Duration::from_millis(200);
 
-/// Where the log of a pod's container lies; `previous` is the life before this one.
+/// Where the log of a pod's container lies; `previous` is the run before this one.
 pub fn file(folder: &Path, pod: &Value, container: &str, previous: bool) -> PathBuf {
     let name = format!(
         "{}_{}_{}_{container}{}.log",
@@ -80,7 +80,7 @@ async fn grow(mut state: Follow) -> Option<(Result<Frame<Bytes>, Infallible>, Fo
 fn read_from(path: &Path, offset: &mut u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     let Ok(mut file) = fs::File::open(path) else { return bytes };
-    // A file that is shorter than before is a new life's.
+    // A file that is shorter than before is a new run's.
     if file.metadata().is_ok_and(|metadata| metadata.len() < *offset) {
         *offset = 0;
     }

@@ -33,7 +33,7 @@ pub async fn run(api: Api) {
     }
 }
 
-/// Brings every StatefulSet, claim and budget one step closer to its wish.
+/// Brings every StatefulSet, claim and budget one step closer to its spec.
 pub fn step(store: &mut ApiStore, now_ms: i64) {
     let context = Context::new(now_ms, CONTROLLER);
     let all = |store: &ApiStore, of: &TypeId| store.all(of).cloned().collect::<Vec<_>>();

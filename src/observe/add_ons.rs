@@ -34,7 +34,7 @@ impl AddOns {
         self.read_at = None;
     }
 
-    /// What cannot be read is left out: the apply of what is wished for tells the reason.
+    /// What cannot be read is left out: the apply of what is desired tells the reason.
     pub(super) async fn refresh(
         &mut self,
         ctx: &OperatorContext,

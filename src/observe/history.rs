@@ -80,14 +80,15 @@ pub struct ClusterHistory {
 }
 
 impl ClusterHistory {
-    /// Forgets all when another object has taken the name, which may happen between two looks.
+    /// Forgets all when another object has taken the name, which may happen between two reconciles.
     pub(super) fn belong_to(&mut self, uid: String) {
         if self.owner != uid {
             *self = Self { owner: uid, ..Self::default() };
         }
     }
 
-    /// True while a life is known but not yet bound to its container: a next pass shall come soon.
+    /// True while an incarnation is known but not yet bound to its container: a next pass shall
+    /// come soon.
     pub fn is_settling(&self) -> bool {
         self.settling
     }
@@ -108,7 +109,8 @@ impl ClusterHistory {
         milliseconds(since.elapsed())
     }
 
-    /// Notes an answer, and gives for how many milliseconds this life has been saying the same.
+    /// Notes an answer, and gives for how many milliseconds this incarnation has been saying the
+    /// same.
     pub(super) fn answered(&mut self, pod_uid: &str, state: &NodeState) -> u64 {
         self.silent_since.remove(pod_uid);
         let entry = self.answering.get(pod_uid);
@@ -126,7 +128,7 @@ impl ClusterHistory {
         (read_at.elapsed() < age_max).then(|| secret.clone())
     }
 
-    /// The operator has written something that no watch tells of: it is read anew.
+    /// The operator has written something that no watch tells of: it is read again.
     pub(super) fn outdate_unwatched(&mut self) {
         self.add_ons.outdate();
         self.secrets.clear();

@@ -174,8 +174,8 @@ fn container(status: &ContainerStatus) -> ContainerFact {
     }
 }
 
-/// A termination without an id or a time names no life, and proves nothing. The kubelet writes such
-/// a one where it cannot find a container that it once saw run.
+/// A termination without an id or a time names no incarnation, and proves nothing. The kubelet
+/// writes such a one where it cannot find a container that it once saw run.
 fn ended(terminated: &ContainerStateTerminated) -> Option<EndedContainer> {
     let id = terminated.container_id.clone().filter(|id| !id.is_empty())?;
     let finished_at_ms = terminated.finished_at.as_ref()?.0.as_millisecond();
@@ -445,7 +445,7 @@ mod tests {
         assert_eq!(fact.container.ended.unwrap().id, "containerd://a");
     }
 
-    /// The story: a cluster was deleted and made anew at once. The operator took the StatefulSets
+    /// Regression: a cluster was deleted and recreated at once. The operator took the StatefulSets
     /// of the former one over before they were collected, and their pods ran on for that.
     #[test]
     fn what_a_former_object_has_left_behind_is_on_its_way_out() {

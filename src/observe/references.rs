@@ -112,7 +112,7 @@ pub(super) fn certificate(
     Some(certificate::judge(secret, key, (spec, tls), observed))
 }
 
-/// Every password that a wish refers to.
+/// Every password that a spec refers to.
 fn passwords_of(spec: &RedisClusterSpec) -> Vec<&SecretKey> {
     let users = spec.auth.users.iter().flat_map(|user| &user.password_secret_refs);
     spec.auth.default_user.secret_ref.iter().chain(users).collect()

@@ -17,7 +17,7 @@ pub(super) struct Context<'a> {
     pub(super) observed: &'a Observed,
     pub(super) cluster_id: ClusterId,
     pub(super) topology: Topology<'a>,
-    /// Shards that are wished for or still own slots.
+    /// Shards that are desired or still own slots.
     pub(super) shards: BTreeSet<u16>,
     /// What every pod shall be made from.
     pub(super) revision: String,
@@ -59,7 +59,7 @@ impl<'a> Context<'a> {
         if !self.shards.contains(&shard) {
             return existing;
         }
-        // For a shard that goes the wish does not count (`replicas.rs`).
+        // For a shard that goes the spec does not count (`replicas.rs`).
         let goes = shard >= self.cluster.shards && existing > 0;
         let desired = if goes { existing } else { self.pods_per_shard() };
         existing.max(desired).max(self.pods_with_kept_volumes(shard))
@@ -92,7 +92,8 @@ impl<'a> Context<'a> {
         self.observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == (shard, ordinal))
     }
 
-    /// A replica that a living primary may hand over to: it loses no write and does not go itself.
+    /// A replica that a living primary may switch over to: it loses no write and does not go
+    /// itself.
     pub(super) fn could_lead(&self, member: &Member<'_>) -> bool {
         self.what_keeps_from_leading(member).is_none()
     }
@@ -132,7 +133,7 @@ impl<'a> Context<'a> {
         (0..self.pods_of_shard(shard)).all(|ordinal| self.member_at(shard, ordinal).is_some())
     }
 
-    /// Every slot is owned by a member that serves and whose shard is wished for.
+    /// Every slot is owned by a member that serves and whose shard is desired.
     pub(super) fn is_covered_by_desired_shards(&self) -> bool {
         let members = self.topology.members.values();
         self.topology.is_covered()
@@ -141,7 +142,7 @@ impl<'a> Context<'a> {
                 .all(|member| member.pod.shard < self.cluster.shards)
     }
 
-    /// Why no living primary hands over to this replica; `None` when one may. Who takes a dead
+    /// Why no living primary switches over to this replica; `None` when one may. Who takes a dead
     /// one's place need not be as good.
     pub(super) fn what_keeps_from_leading(
         &self,

@@ -29,10 +29,10 @@ const ELECTION_MS: u64 = 1000;
 /// from the others.
 const AGREEMENT_MS: u64 = 10_000;
 /// How long a replica whose copy is from its files leaves the primary time to come back with its
-/// own: where all have started anew they may hold more.
+/// own: where all have restarted they may hold more.
 const FILES_MS: u64 = 60_000;
 
-/// How long a primary whose pod is gone is left to hand over by itself, while members hear it.
+/// How long a primary whose pod is gone is left to switch over by itself, while members hear it.
 const TERMINATING_MS: u64 = 10_000;
 
 /// A primary that owns slots and does not serve.
@@ -162,7 +162,7 @@ fn declare_dead(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>, plan: &mu
 
 /// The replica with most of the primary's writes. One that never had a full copy is none. Of two
 /// that are level the one whose pod stays; but one that is ahead stands also when its pod is on
-/// its way out, since it can hand over what it has, and nobody can give it back.
+/// its way out, since it can pass on what it has, and nobody can give it back.
 fn best_replica<'t, 'a>(
     topology: &'t Topology<'a>,
     down: &FailedPrimary<'_, '_>,
@@ -287,7 +287,7 @@ fn order(
     false
 }
 
-/// Nobody holds a copy: wait for the primary, or hand out its slots empty where that is wished
+/// Nobody holds a copy: wait for the primary, or hand out its slots empty where that is asked
 /// and every copy is proven gone.
 fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str, plan: &mut Plan) {
     let topology = &context.topology;
@@ -433,7 +433,7 @@ fn reassign_empty(
         Some(successor) => {
             plan.steps.push(Step::Replicate { on: successor.address(), primary_id: down.id });
         }
-        // The volume remembers that there was data, so the next pod would be lame as well.
+        // The volume remembers that there was data, so the next pod would start without it too.
         None if context.cluster.storage.is_some() => free_slots(topology, lame, plan),
         None if context.is_fenced(lame.pod) => {
             let message =
@@ -449,8 +449,8 @@ fn reassign_empty(
     }
 }
 
-/// Takes a lame node's slots away from it, and from those who believe that it owns them. Then it
-/// is an empty primary, and slots without an owner are handed out as at birth.
+/// Takes the slots from a node that restarted without its data, and from those who believe that it
+/// owns them. Then it is an empty primary, and slots without an owner are handed out as at birth.
 fn free_slots(topology: &Topology<'_>, lame: &Member<'_>, plan: &mut Plan) {
     let free =
         |on: &Member<'_>, slots| Step::FreeSlots { on: on.address(), node_id: lame.id, slots };

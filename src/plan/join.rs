@@ -82,7 +82,7 @@ pub(super) fn forget_ghosts(context: &Context<'_>, plan: &mut Plan) {
 }
 
 /// It owns nothing (asked before), nobody alive follows it, and its pod either belongs to another
-/// node now or is gone and not wished for.
+/// node now or is gone and not desired.
 fn is_ghost(context: &Context<'_>, heard: &ReportedNode) -> bool {
     let topology: &Topology<'_> = &context.topology;
     if topology.replicas_of(heard.id).next().is_some() {

@@ -42,7 +42,7 @@ pub(super) struct Liveness {
     pub(super) evidence: Option<String>,
     /// Why it is certain.
     pub(super) proof: Option<Proof>,
-    /// The boot id of the life in question; empty when it was never learned.
+    /// The boot id of the incarnation in question; empty when it was never learned.
     pub(super) boot_id: String,
     /// Milliseconds for which it has not served, as far as the operator remembers.
     pub(super) for_ms: u64,
@@ -117,7 +117,8 @@ fn by_its_pod(
     let container_id = incarnation
         .map(|incarnation| incarnation.container_id.as_str())
         .filter(|id| !id.is_empty());
-    // Where no life is bound to a container, the last one that ended is meant only if none runs.
+    // Where no incarnation is bound to a container, the last one that ended is meant only if none
+    // runs.
     let ended = pod.container.ended.as_ref().filter(|ended| match container_id {
         Some(id) => ended.id == id,
         None => pod.container.running_id.is_empty(),
@@ -164,8 +165,8 @@ fn outlived(pod: &PodFact, observed: &Observed) -> Option<Proof> {
     Some(Proof::Replaced { pod: successor.name.clone() })
 }
 
-/// One life has ended, but a next one of the same node may serve already, in this pod or in the
-/// one that came after it, and only the operator does not reach it.
+/// One incarnation has ended, but a next one of the same node may serve already, in this pod or in
+/// the one that came after it, and only the operator does not reach it.
 fn may_have_restarted(pod: &PodFact, observed: &Observed) -> bool {
     observed.pods.iter().any(|now| {
         (now.shard, now.ordinal) == (pod.shard, pod.ordinal)

@@ -161,7 +161,7 @@ fn differs(object: &Object, fact: &ObjectFact) -> bool {
     fact.applied_hash != object.hash || !is_within(&object.manifest, &fact.live)
 }
 
-/// Budgets and outer addresses of shards that are gone, and what is no longer wished for.
+/// Budgets and outer addresses of shards that are gone, and what is no longer desired.
 fn prune(context: &Context<'_>, desired: &[Object], plan: &mut Plan) {
     for fact in &context.observed.objects {
         let is_desired =

@@ -80,7 +80,7 @@ pub(super) fn desired_pods(context: &Context<'_>, shard: u16, plan: &mut Plan) -
         return desired;
     }
     // A shard that goes keeps all its copies until it is drained, and gets no more; but for one
-    // replica to hand over to, where an update has to make room first.
+    // replica to switch over to, where an update has to make room first.
     let is_outdated = || context.pod(shard, 0).is_some_and(|pod| pod.revision != context.revision);
     if existing == 1 && desired > 1 && is_outdated() && !slots::has_room(context) {
         return 2;

@@ -99,7 +99,7 @@ pub(super) fn rollout(context: &Context<'_>, may_switch_over: bool, plan: &mut P
     plan.steps.extend(deletions);
 }
 
-/// Until the StatefulSet has the wished template, a new pod would be made from the old one.
+/// Until the StatefulSet has the desired template, a new pod would be made from the old one.
 fn template_is_current(context: &Context<'_>, shard: u16) -> bool {
     context.shards.contains(&shard)
         && context
@@ -204,7 +204,7 @@ fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
     None
 }
 
-/// Hands over, or replaces a primary that cannot; false when the shard is blocked.
+/// Switches over, or replaces a primary that cannot; false when the shard is blocked.
 fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) -> bool {
     let shard = leader.pod.shard;
     if context.cluster.approved.as_ref().is_some_and(|revision| *revision != context.revision) {
@@ -261,7 +261,7 @@ fn replace_primary(context: &Context<'_>, leader: &Member<'_>, plan: &mut Plan) 
     false
 }
 
-/// The replica to hand over to: of the wished revision and close to the primary.
+/// The replica to switch over to: of the desired revision and close to the primary.
 pub(super) fn successor<'t, 'a>(
     context: &'t Context<'a>,
     leader: &Member<'a>,

@@ -29,7 +29,7 @@ struct Holder<'t, 'a> {
     /// Slots when all running moves are done.
     count: u16,
     share: u16,
-    /// Its shard is wished for and it leads it.
+    /// Its shard is desired and it leads it.
     stays: bool,
 }
 
@@ -91,7 +91,7 @@ fn report_running(context: &Context<'_>, plan: &mut Plan) -> usize {
     running
 }
 
-/// Everybody who owns slots or leads a wished shard, those that stay first.
+/// Everybody who owns slots or leads a desired shard, those that stay first.
 fn holders<'t, 'a>(context: &'t Context<'a>) -> Vec<Holder<'t, 'a>> {
     let topology = &context.topology;
     let mut leads = BTreeMap::new();
@@ -146,7 +146,7 @@ fn explain_missing_leaders(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
-/// The wished shards can hold all data as their pods are now.
+/// The desired shards can hold all data as their pods are now.
 pub(super) fn has_room(context: &Context<'_>) -> bool {
     let Some(max_bytes) = memory::room_now_bytes(context.cluster, context.observed) else {
         return true;
@@ -181,7 +181,7 @@ fn evens_out(context: &Context<'_>, holders: &[Holder<'_, '_>]) -> bool {
     desired.rebalance_asked || are_too_uneven(desired.rebalance, desired.tolerance_percent, counts)
 }
 
-/// Whether one of the shards that stay is further from its share than the wish tolerates. Each is
+/// Whether one of the shards that stay is further from its share than the spec tolerates. Each is
 /// told by its count of slots and its share.
 pub(crate) fn are_too_uneven(
     policy: RebalancePolicy,

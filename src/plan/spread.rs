@@ -56,7 +56,7 @@ pub(super) fn spread(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
-/// The hand-over that comes first on the shortest way of making this machine lead one fewer: the
+/// The switchover that comes first on the shortest way of making this machine lead one fewer: the
 /// one that goes to a machine with room.
 fn relieve<'t, 'a>(
     context: &'t Context<'a>,

@@ -25,7 +25,7 @@ pub struct Address {
 /// How a replica is told to take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum FailoverMode {
-    /// Hand-over agreed with the living primary; no write is lost.
+    /// Switchover agreed with the living primary; no write is lost.
     Graceful,
     /// Election without the primary's consent: the majority decides.
     Force,
@@ -243,8 +243,9 @@ pub enum Step {
         /// Why it is known to be dead.
         proof: Proof,
     },
-    /// Slots of a lame owner of which no copy is left become free: `CLUSTER FLUSHSLOTS` on the
-    /// owner itself, which refuses it when it has keys after all, else `CLUSTER DELSLOTSRANGE`.
+    /// Slots of an owner that lost its data and has no copy left become free: `CLUSTER FLUSHSLOTS`
+    /// on the owner itself, which refuses it when it has keys after all, else `CLUSTER
+    /// DELSLOTSRANGE`.
     FreeSlots {
         /// Who is told.
         on: Address,
@@ -293,7 +294,7 @@ pub enum Step {
         on: Vec<Address>,
         /// Who is dead.
         node_id: NodeId,
-        /// Which life of it; empty when it was never learned.
+        /// Which incarnation of it; empty when it was never learned.
         boot_id: String,
         /// Its config epoch, as the nodes know it.
         config_epoch: u64,

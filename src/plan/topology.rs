@@ -321,7 +321,7 @@ fn weigh_claims(
     SlotSet::full().difference(&taken)
 }
 
-/// Shards that must exist: those that are wished for, and those that still own slots.
+/// Shards that must exist: those that are desired, and those that still own slots.
 pub(crate) fn shards_to_keep(desired: u16, topology: &Topology<'_>) -> BTreeSet<u16> {
     let members = topology.members.values().filter(|member| !member.slots.is_empty());
     let heard = topology.heard.values().filter(|about| !about.slots.is_empty());

@@ -39,7 +39,7 @@ pub(super) fn grow(context: &Context<'_>, plan: &mut Plan) {
 }
 
 /// The cluster with volumes of the size that stands in this StatefulSet, when it is another one
-/// than the wished: the set is rendered so, since Kubernetes would refuse anything else.
+/// than desired: the set is rendered so, since Kubernetes would refuse anything else.
 pub(super) fn as_it_stands(
     cluster: &ValidatedCluster,
     set: Option<&StatefulSetFact>,

@@ -32,7 +32,7 @@ pub enum WaitingFor {
     Migration,
     /// An election that the nodes hold.
     Election,
-    /// A hand-over between living nodes.
+    /// A switchover between living nodes.
     HandOver,
     /// A death that is likely but not proven.
     ProofOfDeath,
@@ -42,7 +42,7 @@ pub enum WaitingFor {
     LostSlots,
     /// A person, since pods hold the state of another cluster.
     ForeignState,
-    /// A person, since a primary has no replica to hand over to.
+    /// A person, since a primary has no replica to switch over to.
     NoReplica,
     /// A person, since `update.primary` is `Supervised`.
     Approval,

@@ -48,7 +48,7 @@ pub(super) struct Connector {
 trait Transport: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
 
-/// A connection behind the door.
+/// An authenticated connection.
 pub(super) struct Connection(Box<dyn Transport>);
 
 impl Connector {

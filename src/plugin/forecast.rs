@@ -295,7 +295,7 @@ mod tests {
         assert!(notes(&cluster, lower).contains("the nodes will evict"));
     }
 
-    /// The story: an update of every pod was told to be done at once.
+    /// Regression: an update of every pod was told to be done at once.
     #[test]
     fn an_update_takes_time_by_its_pods_and_their_data() {
         let seconds = |at_once: u8| {

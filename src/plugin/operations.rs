@@ -19,13 +19,13 @@ use crate::resources::parse_pod_name;
 use crate::runtime::terminal::Printer;
 use crate::validate::{chosen_primaries, fenced_pods};
 
-/// Time between two looks at the object.
+/// Time between two reads of the object.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// An operator that says nothing of an order for so long is probably not there.
 const FIRST_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// So often an edit is made anew when somebody else was faster; the operator writes as well.
+/// Attempts of an edit that conflicts with another write; the operator writes as well.
 const EDITS: usize = 8;
 
 /// While pods are replaced a cluster may wait for a person for a moment, until a new one is there.
@@ -98,7 +98,7 @@ pub(super) async fn rebalance(
     .await
 }
 
-/// Allows the hand-overs of the update that waits.
+/// Allows the switchovers of the update that waits.
 pub(super) async fn approve(
     session: &Session,
     name: &str,
@@ -293,7 +293,7 @@ mod tests {
         }
     }
 
-    /// The story: beyond the hundredth shard a hand-over that had been done was told as failed.
+    /// Regression: beyond the hundredth shard a switchover that had been done was told as failed.
     #[test]
     fn a_pod_that_the_status_leaves_out_has_taken_over_when_the_operator_has_noted_it() {
         let is_done = |annotations: Value| {

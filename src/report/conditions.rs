@@ -430,7 +430,7 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 }
 
-/// What can be judged whatever is wished for.
+/// What can be judged whatever the spec says.
 pub(super) const OF_HEALTH: [ConditionType; 7] = [
     ConditionType::Available,
     ConditionType::Degraded,

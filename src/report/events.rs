@@ -42,7 +42,7 @@ pub(super) fn events(
     events
 }
 
-/// Nodes hand over and elect without any step of the operator.
+/// Nodes switch over and elect without any step of the operator.
 fn of_primaries(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> Vec<EventNote> {
     let shards = standing.shard_status.iter().zip(&status.shard_status);
     let changed = shards

@@ -41,7 +41,7 @@ impl Facts<'_, '_> {
     }
 
     /// A shard has been without its primary or a replica for a while, and nothing is under way that
-    /// mends it: a pod or its machine must come back first.
+    /// repairs it: a pod or its machine must come back first.
     fn lacks_a_copy_for_long(&self, standing: &RedisClusterStatus) -> bool {
         let degraded = ConditionType::Degraded.as_str();
         let turned = standing.conditions.iter().find(|old| old.type_ == degraded);

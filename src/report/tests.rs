@@ -310,7 +310,7 @@ fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
     assert!(report.events[0].note.contains("spec.maxMemory: is odd"));
 }
 
-/// The story: after a mistyped option the conditions stood still, and no alert told of an outage.
+/// Regression: after a mistyped option the conditions stood still, and no alert told of an outage.
 #[test]
 fn an_outage_is_told_beside_an_invalid_wish() {
     let mut fixture = at_rest();
@@ -327,7 +327,7 @@ fn an_outage_is_told_beside_an_invalid_wish() {
     assert_eq!(fixture.report_invalid().status, status, "and it is not written again and again");
 }
 
-/// The story: a renewal had a broken key, the nodes kept the old certificate, and the status and
+/// Regression: a renewal had a broken key, the nodes kept the old certificate, and the status and
 /// the alert went by the new one.
 #[test]
 fn the_certificate_that_is_told_is_one_that_nodes_show() {
@@ -361,7 +361,8 @@ fn a_new_password_of_the_default_user_is_applied_when_every_node_takes_it() {
     assert_eq!(condition(&fixture.report().status, "CredentialsApplied").0, "True");
 }
 
-/// The story: the step told of pods that did not run, and not of the Secret that kept them from it.
+/// Regression: the step told of pods that did not run, and not of the Secret that kept them from
+/// it.
 #[test]
 fn a_secret_that_is_waited_for_is_told_before_what_follows_from_it() {
     let mut fixture = at_rest();

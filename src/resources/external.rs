@@ -27,7 +27,7 @@ pub fn pod_of(service: &str) -> Option<&str> {
     service.strip_suffix("-external")
 }
 
-/// Those of a shard; none where none are wished for.
+/// Those of a shard; none unless the spec asks for it.
 pub(super) fn of_shard(cluster: &ValidatedCluster, shard: u16) -> Vec<Object> {
     if cluster.external.kind == ExternalKind::None {
         return Vec::new();

@@ -18,7 +18,7 @@ use super::{
 use crate::api::ExternalKind;
 use crate::validate::ValidatedCluster;
 
-/// `None` where none is wished for.
+/// `None` unless the spec asks for it.
 pub(super) fn network_policy(cluster: &ValidatedCluster) -> Option<Object> {
     let clients = cluster.clients.as_ref()?;
     let own_pods = json!({"podSelector": {"matchLabels": selector_labels(cluster)}});

@@ -19,7 +19,7 @@ use crate::api::{
 };
 use crate::validate::ValidatedCluster;
 
-/// How long a pod that is deleted has to hand over and end, before the kubelet kills it.
+/// How long a pod that is deleted has to switch over and end, before the kubelet kills it.
 pub const GRACE_SECONDS: u64 = 60;
 
 /// The user of the node's process, as in its image.
@@ -29,7 +29,7 @@ const USER: u32 = 65532;
 /// takes over is no part of it.
 pub fn revision(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     let mut parts = vec![spec(cluster, None), json!(config_map::at_start(cluster, cluster_id))];
-    // Only what is wished for: a new operator must not replace the pods of those who wish nothing.
+    // Only fields that are set: a new operator must not replace pods of clusters that omit them.
     if !cluster.restart.is_empty() {
         parts.push(json!(cluster.restart));
     }

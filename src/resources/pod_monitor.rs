@@ -7,7 +7,7 @@ use super::{Kind, Object, common_labels, metadata, nodes_name, selector_labels};
 use crate::api::{LABEL_CLUSTER, LABEL_SHARD};
 use crate::validate::ValidatedCluster;
 
-/// `None` where none is wished for.
+/// `None` unless the spec asks for it.
 pub(super) fn pod_monitor(cluster: &ValidatedCluster) -> Option<Object> {
     if !cluster.pod_monitor.enabled {
         return None;

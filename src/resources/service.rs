@@ -52,7 +52,7 @@ pub(super) fn clients(cluster: &ValidatedCluster) -> Object {
     of_family(cluster, cluster.name.clone(), manifest)
 }
 
-/// Completes a Service by the wished family of addresses.
+/// Completes a Service by the desired family of addresses.
 pub(super) fn of_family(cluster: &ValidatedCluster, name: String, mut manifest: Value) -> Object {
     if !cluster.ip_families.is_empty() {
         manifest["spec"]["ipFamilies"] = json!(cluster.ip_families);

@@ -216,7 +216,7 @@ fn watch_config() -> watcher::Config {
 const ENDED_PODS_MAX: usize = 64;
 
 impl Caches {
-    /// The field by which an object cannot be read; its spec on the shelf is a blank.
+    /// The field by which an object cannot be read; its cached spec is a placeholder.
     pub fn fault_of(&self, key: &ClusterKey) -> Option<InvalidSpec> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }

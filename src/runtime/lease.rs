@@ -92,7 +92,7 @@ impl Watched {
         }
         let spec = lease.spec.as_ref();
         let holder = spec.and_then(|s| s.holder_identity.as_deref()).unwrap_or_default();
-        // Our own name is that of an earlier life of this pod, which has ended.
+        // Our own name is that of an earlier incarnation of this pod, which has ended.
         if holder.is_empty() || holder == identity {
             return true;
         }

@@ -28,7 +28,7 @@ fn a_name_leaves_room_for_the_names_made_from_it() {
     assert_eq!(violated_rules(&long, None).count(), 0);
 }
 
-/// The story: `my.cache` was admitted, and its Services were refused for ever.
+/// Regression: `my.cache` was admitted, and its Services were refused for ever.
 #[test]
 fn a_name_is_one_that_a_service_can_have() {
     for (name, faults) in [("my.cache", 1), ("1cache", 1), ("my-cache-1", 0)] {

@@ -32,7 +32,7 @@ use crate::local::logs;
 /// Back-off after the second failure in a row; doubles up to the most.
 const BACK_OFF_MIN: Duration = Duration::from_secs(10);
 const BACK_OFF_MAX: Duration = Duration::from_mins(5);
-/// A life of this length forgives the failures before it.
+/// A run of this length resets the back-off.
 const BACK_OFF_RESET_AFTER: Duration = Duration::from_mins(10);
 /// How long a child may take to end when the whole of `holdfast local` ends.
 const STOP_GRACE: Duration = Duration::from_secs(5);

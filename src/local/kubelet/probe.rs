@@ -43,7 +43,7 @@ struct Probe {
     successes: i64,
 }
 
-/// The probes of one container's life.
+/// The probes of one run of a container.
 #[derive(Debug, Clone)]
 pub(super) struct Probes {
     address: Ipv4Addr,

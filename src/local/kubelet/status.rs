@@ -16,7 +16,7 @@ pub(super) enum Stage {
     Ended(End),
 }
 
-/// How a life ended.
+/// How a run of a container ended.
 #[derive(Debug, Clone)]
 pub(super) struct End {
     pub(super) code: i32,

@@ -169,7 +169,7 @@ fn an_answer_ends_a_silence_and_a_silence_ends_an_answer() {
     assert!(!history.is_silent("p"));
     history.answering.get_mut("p").unwrap().since -= Duration::from_secs(3);
     assert!(history.answered("p", &state(A, "boot1")) >= 3000);
-    // Another life starts to count anew.
+    // Another incarnation resets the count.
     assert_eq!(history.answered("p", &state(A, "boot2")), 0);
 }
 

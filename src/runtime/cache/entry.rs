@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 
 use crate::api::{ANNOTATION_OPTIONS, RedisCluster};
 
-/// What lies on a shelf.
+/// A kind of object that can be cached.
 pub trait Cacheable: ResourceExt + Serialize + DeserializeOwned {
     /// False for what is asked for too often to be read each time.
     const IS_PACKED: bool = true;

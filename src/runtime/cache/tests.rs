@@ -44,7 +44,7 @@ fn a_cluster_that_vanished_while_the_watch_was_broken_is_woken() {
     assert!(names(&cache).is_empty());
 }
 
-/// The story: an object whose last finalizer the operator had taken off stayed for ever.
+/// Regression: an object whose last finalizer the operator had taken off stayed for ever.
 #[test]
 fn a_late_answer_does_not_bring_back_what_was_deleted() {
     for namespace in [None, Some("db")] {
@@ -86,7 +86,8 @@ fn an_object_without_the_label_belongs_to_nobody() {
     assert!(names(&cache).is_empty());
 }
 
-/// The story: with two namespaces the list that came last emptied the shelf of the other's objects.
+/// Regression: with two namespaces the list that came last emptied the cache of the other's
+/// objects.
 #[test]
 fn the_list_of_one_namespace_leaves_the_others_alone() {
     let cache = Cache::default();

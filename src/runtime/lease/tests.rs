@@ -26,7 +26,7 @@ fn a_lease_is_taken_only_after_its_whole_duration_without_a_change_by_the_own_cl
     let at = |seconds| start + Duration::from_secs(seconds);
     assert!(!watched.may_take(&held_by("a", "1"), "b", at(0)));
     assert!(!watched.may_take(&held_by("a", "1"), "b", at(14)));
-    // A renewal starts the count anew, whatever times it carries.
+    // A renewal resets the count, whatever times it carries.
     assert!(!watched.may_take(&held_by("a", "2"), "b", at(14)));
     assert!(!watched.may_take(&held_by("a", "2"), "b", at(28)));
     assert!(watched.may_take(&held_by("a", "2"), "b", at(29)));
@@ -186,7 +186,7 @@ async fn whoever_lost_the_lease_can_neither_renew_nor_raise_the_token() {
     let server = ApiServer::default();
     let client = server.client().await;
     let first = acquire(&client, &quick("a")).await;
-    // A new life of the same pod takes over without waiting.
+    // A new incarnation of the same pod takes over without waiting.
     let second = acquire(&client, &quick("a")).await;
     assert!(matches!(first.renew().await, Err(LeaseError::Lost { .. })));
     assert!(matches!(first.raise_above(100).await, Err(LeaseError::Lost { .. })));

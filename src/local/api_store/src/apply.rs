@@ -16,7 +16,7 @@ use crate::lists::{ListKind, is_atomic_map, list_kind};
 use crate::object::{self, text};
 use crate::resource::ResourceType;
 
-/// Who writes, through which door, and when.
+/// Who writes, through which subresource, and when.
 #[derive(Debug, Clone, Copy)]
 pub struct Writer<'a> {
     /// Field manager.

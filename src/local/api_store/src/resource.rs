@@ -68,7 +68,7 @@ pub struct Column {
 /// Where the scale subresource finds its numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScalePaths {
-    /// The wish, `.spec.shards`.
+    /// The spec, `.spec.shards`.
     pub spec_replicas: String,
     /// The fact, `.status.shards`.
     pub status_replicas: String,
@@ -95,7 +95,7 @@ pub struct ResourceType {
     pub namespaced: bool,
     /// True when `status` is written only through its subresource.
     pub status: bool,
-    /// True when `metadata.generation` counts changes of the wish.
+    /// True when `metadata.generation` counts changes of the spec.
     pub generation: bool,
     /// The scale subresource.
     pub scale: Option<ScalePaths>,

@@ -202,7 +202,7 @@ fn a_dry_run_answers_and_changes_nothing() {
     assert_eq!(store.revision(), revision);
 }
 
-/// The story: the operator labelled a pod that had just gone, and so made an empty one without an
+/// Regression: the operator labelled a pod that had just gone, and so made an empty one without an
 /// owner, which stayed for ever and stood in the way of the next cluster.
 #[test]
 fn an_apply_that_names_a_uid_creates_nothing() {

@@ -307,7 +307,7 @@ impl ApiStore {
         fresh
     }
 
-    /// Writes the wished count of a `Scale` into the object.
+    /// Writes the desired count of a `Scale` into the object.
     fn scale(
         &mut self,
         target: &Target,
@@ -410,7 +410,7 @@ fn unknown(
     }
 }
 
-/// What an applied configuration may say through a door.
+/// What an applied configuration may say through a subresource.
 fn only_through(subresource: &str, of: &ResourceType, mut config: Value) -> Value {
     match subresource {
         "status" => {
@@ -432,7 +432,7 @@ fn only_through(subresource: &str, of: &ResourceType, mut config: Value) -> Valu
     }
 }
 
-/// The new object with everything from the live one that this door may not change.
+/// The new object with everything from the live one that this subresource may not change.
 fn restore(subresource: &str, of: &ResourceType, live: &Value, mut object: Value) -> Value {
     for field in [
         "name",
