@@ -144,7 +144,7 @@ fn answer(request: &Request<Incoming>, facts: &impl Fn() -> Facts) -> Response<F
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return plain(
             StatusCode::METHOD_NOT_ALLOWED,
-            "only GET and HEAD are answered\n".to_owned(),
+            "only GET and HEAD are supported\n".to_owned(),
         );
     }
     route(request.uri().path(), facts)
@@ -220,7 +220,10 @@ mod tests {
         assert!(get(address, "/startupz").starts_with("HTTP/1.1 200 "));
         let ready = get(address, "/readyz");
         assert!(ready.starts_with("HTTP/1.1 503 "), "{ready}");
-        assert!(ready.ends_with("the data was lost; a replica must take over\n"), "{ready}");
+        assert!(
+            ready.ends_with("restarted without its data; a replica must take over\n"),
+            "{ready}"
+        );
         assert!(get(address, "/metrics").contains("\nredis_up 1\n"));
         assert!(get(address, "/nothing").starts_with("HTTP/1.1 404 "));
     }

@@ -9,6 +9,7 @@
 
 pub(crate) mod allocator;
 pub(crate) mod cpu_affinity;
+mod directive;
 pub mod file;
 pub mod kinds;
 pub mod logging;

@@ -51,10 +51,9 @@ impl Health {
     /// The start is over: the data is read. A lame node has started; it only cannot serve.
     pub fn started(&self) -> Verdict {
         match self.boot {
-            BootState::Loading => Err(format!(
-                "the data set is still being read from disk: {} %",
-                self.loaded_percent
-            )),
+            BootState::Loading => {
+                Err(format!("loading the dataset from disk: {} %", self.loaded_percent))
+            }
             BootState::Ready | BootState::Lame | BootState::Leaving => Ok(()),
         }
     }
@@ -62,10 +61,16 @@ impl Health {
     /// The threads turn.
     pub fn alive(&self) -> Verdict {
         if self.bus_idle_ms > BUS_STUCK_MS {
-            return Err(format!("the bus thread has not turned for {} ms", self.bus_idle_ms));
+            return Err(format!(
+                "the cluster bus thread has been unresponsive for {} ms",
+                self.bus_idle_ms
+            ));
         }
         if self.core_idle_ms > CORE_STUCK_MS {
-            return Err(format!("core 0 has not turned for {} ms", self.core_idle_ms));
+            return Err(format!(
+                "the command thread has been unresponsive for {} ms",
+                self.core_idle_ms
+            ));
         }
         Ok(())
     }
@@ -78,7 +83,11 @@ impl Health {
     pub fn ready(&self) -> Verdict {
         self.started()?;
         match self.boot {
-            BootState::Lame => return Err("the data was lost; a replica must take over".to_owned()),
+            BootState::Lame => {
+                return Err(
+                    "the node restarted without its data; a replica must take over".to_owned()
+                );
+            }
             BootState::Leaving => return Err("the node is shutting down".to_owned()),
             BootState::Loading | BootState::Ready => {}
         }
@@ -93,7 +102,9 @@ impl Health {
                 Err("the cluster is down in this node's view".to_owned())
             }
             NodeRole::Primary if self.slots_owned == 0 && self.is_managed && !self.is_followed => {
-                Err("the node has no part in the cluster yet".to_owned())
+                Err("the node has no role in the cluster yet: it owns no slots and is not a \
+                     replica"
+                    .to_owned())
             }
             NodeRole::Replica | NodeRole::Primary => Ok(()),
         }

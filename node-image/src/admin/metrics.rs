@@ -81,17 +81,29 @@ impl Facts {
         let role = if self.is_replica() { "slave" } else { "master" }.to_owned();
         sheet.labelled(
             "redis_instance_info",
-            "What the node is",
+            "Version and role of the node, as labels",
             [([("holdfast_version", version), ("role", role)], 1)],
         )?;
-        sheet.gauge("redis_uptime_in_seconds", "Age of the process", self.uptime_s)?;
-        sheet.gauge("redis_process_id", "Id of the process", u64::from(std::process::id()))?;
-        sheet.gauge("redis_memory_used_bytes", "Memory in use", self.used_bytes)?;
-        sheet.gauge("redis_memory_max_bytes", "maxmemory; 0 is no limit", self.max_bytes)?;
+        sheet.gauge(
+            "redis_uptime_in_seconds",
+            "Seconds since the process started",
+            self.uptime_s,
+        )?;
+        sheet.gauge("redis_process_id", "Process ID", u64::from(std::process::id()))?;
+        sheet.gauge("redis_memory_used_bytes", "Bytes of memory in use", self.used_bytes)?;
+        sheet.gauge(
+            "redis_memory_max_bytes",
+            "The maxmemory setting in bytes; 0 means no limit",
+            self.max_bytes,
+        )?;
         let loading = self.health.started().is_err();
-        sheet.gauge("redis_loading_dump_file", "Data is being read", u64::from(loading))?;
+        sheet.gauge(
+            "redis_loading_dump_file",
+            "1 while the dataset is being loaded from disk",
+            u64::from(loading),
+        )?;
         let ready = self.health.ready().is_ok();
-        sheet.gauge("holdfast_ready", "The node is ready, as /readyz says", u64::from(ready))
+        sheet.gauge("holdfast_ready", "1 if /readyz reports the node as ready", u64::from(ready))
     }
 
     fn traffic(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
@@ -100,7 +112,7 @@ impl Facts {
         sheet.counter("redis_connections_received", "Accepted", self.connections_accepted)?;
         sheet.counter(
             "redis_rejected_connections",
-            "Above maxclients",
+            "Connections rejected because of maxclients",
             self.connections_refused,
         )?;
         sheet.counter("redis_commands_processed", "Commands executed", self.commands)?;
@@ -110,11 +122,15 @@ impl Facts {
 
     fn keyspace(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         let db = || [("db", "db0".to_owned())];
-        sheet.labelled("redis_db_keys", "Keys", [(db(), self.keys)])?;
-        sheet.counter("redis_keyspace_hits", "Lookups that found", self.hits)?;
-        sheet.counter("redis_keyspace_misses", "Lookups that did not", self.misses)?;
+        sheet.labelled("redis_db_keys", "Keys in the database", [(db(), self.keys)])?;
+        sheet.counter("redis_keyspace_hits", "Key lookups that found the key", self.hits)?;
+        sheet.counter(
+            "redis_keyspace_misses",
+            "Key lookups that did not find the key",
+            self.misses,
+        )?;
         sheet.counter("redis_expired_keys", "Keys that expired", self.expired)?;
-        sheet.counter("redis_evicted_keys", "Keys evicted for memory", self.evicted)
+        sheet.counter("redis_evicted_keys", "Keys evicted because memory was full", self.evicted)
     }
 
     fn disk(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
@@ -151,39 +167,67 @@ impl Facts {
         sheet.gauge("redis_connected_slaves", "Replicas with a link", self.replicas)?;
         if self.is_replica() {
             let up = u64::from(self.health.replica_in_sync);
-            sheet.gauge("redis_master_link_up", "The link to the primary is up", up)?;
+            sheet.gauge("redis_master_link_up", "1 if the link to the primary is up", up)?;
         }
         Ok(())
     }
 
     fn cluster(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         let ok = u64::from(self.health.cluster_ok);
-        sheet.gauge("redis_cluster_state", "1 is ok, 0 is fail", ok)?;
+        sheet.gauge("redis_cluster_state", "1 if cluster_state is ok, 0 if it is fail", ok)?;
         let own = u64::from(self.health.slots_owned);
-        sheet.gauge("holdfast_cluster_slots_owned", "Slots of this node", own)?;
+        sheet.gauge("holdfast_cluster_slots_owned", "Slots that this node owns", own)?;
         let assigned = self.slots_assigned;
-        sheet.gauge("redis_cluster_slots_assigned", "Slots with an owner", assigned)?;
-        sheet.gauge("redis_cluster_slots_pfail", "Of a suspected owner", self.slots_pfail)?;
-        sheet.gauge("redis_cluster_slots_fail", "Of a failed owner", self.slots_fail)?;
+        sheet.gauge("redis_cluster_slots_assigned", "Slots that have an owner", assigned)?;
+        sheet.gauge(
+            "redis_cluster_slots_pfail",
+            "Slots whose owner is suspected to have failed (PFAIL)",
+            self.slots_pfail,
+        )?;
+        sheet.gauge(
+            "redis_cluster_slots_fail",
+            "Slots whose owner has failed (FAIL)",
+            self.slots_fail,
+        )?;
         let fine = assigned.saturating_sub(self.slots_pfail + self.slots_fail);
-        sheet.gauge("redis_cluster_slots_ok", "Of an owner that is well", fine)?;
-        sheet.gauge("redis_cluster_known_nodes", "Nodes that are known", self.known_nodes)?;
+        sheet.gauge("redis_cluster_slots_ok", "Slots whose owner is healthy", fine)?;
+        sheet.gauge(
+            "redis_cluster_known_nodes",
+            "Nodes in this node's view of the cluster",
+            self.known_nodes,
+        )?;
         sheet.gauge("redis_cluster_size", "Primaries that own slots", self.cluster_size)?;
-        sheet.gauge("redis_cluster_current_epoch", "currentEpoch", self.current_epoch)?;
-        sheet.gauge("redis_cluster_my_epoch", "configEpoch of this node", self.config_epoch)?;
-        sheet.counter("redis_cluster_messages_sent", "Bus packets sent", self.packets_sent)?;
-        sheet.counter("redis_cluster_messages_received", "Bus packets read", self.packets_read)?;
+        sheet.gauge(
+            "redis_cluster_current_epoch",
+            "Current epoch of the cluster",
+            self.current_epoch,
+        )?;
+        sheet.gauge("redis_cluster_my_epoch", "Config epoch of this node", self.config_epoch)?;
+        sheet.counter(
+            "redis_cluster_messages_sent",
+            "Cluster bus packets sent",
+            self.packets_sent,
+        )?;
+        sheet.counter(
+            "redis_cluster_messages_received",
+            "Cluster bus packets received",
+            self.packets_read,
+        )?;
         sheet.counter(
             "holdfast_bus_packets_refused",
-            "Malformed or foreign",
+            "Cluster bus packets dropped because they were malformed or from another cluster",
             self.packets_refused,
         )?;
         sheet.counter(
             "holdfast_bus_messages_lost",
-            "Published messages that found no room on their way to or from other nodes",
+            "Pub/Sub messages to or from other nodes that were dropped because a buffer was full",
             self.messages_lost,
         )?;
-        sheet.gauge("holdfast_migrations_running", "Slot migrations", self.migrations_running)
+        sheet.gauge(
+            "holdfast_migrations_running",
+            "Slot migrations in progress",
+            self.migrations_running,
+        )
     }
 }
 

@@ -71,13 +71,13 @@ pub fn clean(directory: &Path, left: impl Fn(&str) -> bool) {
             let entry = entry?;
             if entry.file_name().to_str().is_some_and(&left) {
                 remove(&entry.path())?;
-                tracing::info!("Removed {}, which was never finished", entry.path().display());
+                tracing::info!("Removed the incomplete file {}", entry.path().display());
             }
         }
         Ok(())
     });
     if let Err(error) = removed {
-        tracing::warn!("failed to remove what is left in {}: {error}", directory.display());
+        tracing::warn!("failed to remove leftover files in {}: {error}", directory.display());
     }
 }
 

@@ -28,7 +28,7 @@ const USAGE: &str = "Usage: holdfast-node check-aof [--fix] MANIFEST|FILE\n     
 enum CheckError {
     #[error("{USAGE}")]
     Usage,
-    #[error("failed to use {}: {error}", path.display())]
+    #[error("failed to access {}: {error}", path.display())]
     Io { path: PathBuf, error: io::Error },
     #[error("{}: {error}", path.display())]
     Manifest { path: PathBuf, error: holdfast_store::aof::ManifestError },
@@ -137,9 +137,9 @@ fn check_aof(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
             Ok(Some(Loaded::Entry { .. })) => keys += 1,
             Ok(Some(_)) => {}
             Ok(None) => {
-                let mut text = format!("It is whole: {keys} keys, {commands} commands.");
+                let mut text = format!("The AOF is valid: {keys} keys, {commands} commands.");
                 if let Some(backup) = backup {
-                    text.push_str(&format!(" The file as it was: {}", backup.display()));
+                    text.push_str(&format!(" Backup of the original: {}", backup.display()));
                 }
                 return Ok((text, true));
             }
@@ -152,17 +152,23 @@ fn check_aof(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     };
     let length = file.metadata().map_err(at(&file))?.len();
     let mut text = format!(
-        "{} is whole up to offset {offset}, where {problem}. {} bytes follow.",
+        "{} is valid up to offset {offset}, where {problem}. {} bytes follow.",
         file.display(),
         length - offset
     );
     if !wish.fixes {
-        text.push_str("\n--fix gives them up and keeps a copy. A replica may have what they held.");
+        text.push_str(
+            "\nRun with --fix to discard them and keep a backup. A replica may still have that \
+             data.",
+        );
         return Ok((text, false));
     }
     let backup = backup.map_or_else(|| back_up(&file), Ok)?;
     cut(&file, offset)?;
-    text.push_str(&format!("\nThey are cut off. The file as it was: {}", backup.display()));
+    text.push_str(&format!(
+        "\nThe file was truncated. Backup of the original: {}",
+        backup.display()
+    ));
     Ok((text, true))
 }
 
@@ -212,11 +218,12 @@ fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     let (keys, problem) =
         salvage(path, &mut Writer::new(options), &mut io::sink()).map_err(at(path))?;
     if problem.is_empty() {
-        return Ok((format!("It is whole: {keys} keys."), true));
+        return Ok((format!("The RDB file is valid: {keys} keys."), true));
     }
-    let mut text = format!("{}: {problem}. {keys} keys before it can be read.", path.display());
+    let mut text =
+        format!("{}: {problem}. {keys} keys before that point are readable.", path.display());
     if !wish.fixes {
-        text.push_str("\n--fix writes a snapshot of these and keeps a copy of the file.");
+        text.push_str("\nRun with --fix to rewrite the file with those keys and keep a backup.");
         return Ok((text, false));
     }
     let backup = back_up(path)?;
@@ -234,7 +241,10 @@ fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
         durable::publish(&temporary, path)
     };
     write().map_err(at(&temporary))?;
-    text.push_str(&format!("\nThe file has these now. As it was: {}", backup.display()));
+    text.push_str(&format!(
+        "\nThe file was rewritten with those keys. Backup of the original: {}",
+        backup.display()
+    ));
     Ok((text, true))
 }
 

@@ -21,7 +21,7 @@ use crate::base::reply_text;
 use crate::config::{Config, Name, TABLE, file};
 use crate::net::tls::{Tls, TlsError, is_wanted, server_name};
 
-const USAGE: &str = "Usage: holdfast-node cli [--json] [--config FILE] [COMMAND [WORD ...]]";
+const USAGE: &str = "Usage: holdfast-node cli [--json] [--config FILE] [COMMAND [ARG ...]]";
 
 /// Where the operator puts the configuration.
 const CONFIG_FILE: &str = "/etc/holdfast/holdfast.conf";
@@ -41,7 +41,7 @@ const REDIRECTIONS_MAX: usize = 16;
 enum CliError {
     #[error("{USAGE}")]
     Usage,
-    #[error("there is no {0}: name the node's configuration by --config")]
+    #[error("{0} does not exist; pass the node's configuration file with --config")]
     NoConfig(String),
     #[error("{0}")]
     Config(#[from] file::ConfigError),
@@ -49,20 +49,20 @@ enum CliError {
     Tls(#[from] TlsError),
     #[error("failed to connect to {0}: {1}")]
     Connect(String, io::Error),
-    #[error("the connection to {0} broke: {1}")]
+    #[error("lost the connection to {0}: {1}")]
     Broken(String, io::Error),
-    #[error("{0} answered with something else than a reply: {1}")]
+    #[error("{0} sent an invalid reply: {1}")]
     Protocol(String, ProtocolError),
-    #[error("{0} does not let us in: {1}")]
+    #[error("failed to authenticate to {0}: {1}")]
     Refused(String, String),
     #[error(
-        "the reply of {0} is larger than 8 MiB, which would be taken from the node's memory: ask for \
-         less at a time, as SCAN does, or use a client elsewhere"
+        "the reply from {0} is larger than 8 MiB, and this client shares the node's memory limit; \
+         request less at a time (for example with SCAN), or use a client outside the pod"
     )]
     TooLarge(String),
     #[error("failed to read the commands: {0}")]
     Input(io::Error),
-    #[error("the command was sent from node to node {REDIRECTIONS_MAX} times")]
+    #[error("gave up after {REDIRECTIONS_MAX} redirections")]
     Astray,
 }
 

@@ -39,6 +39,25 @@ use crate::net::tokens::MAILBOX;
 use crate::server::EventLoop;
 use crate::{REDIS_VERSION, VERSION, admin, cluster_bus, disk};
 
+const HELP: &str = "\
+A server compatible with Redis Cluster.
+
+Usage: holdfast-node [CONFIG_FILE|-] [--directive value ...]
+       holdfast-node check-aof [--fix [--before=OFFSET]] MANIFEST|FILE
+       holdfast-node check-rdb [--fix] FILE
+       holdfast-node cli [--json] [--config FILE] [COMMAND [ARG ...]]
+       holdfast-node --version
+
+Without a subcommand, start the server. CONFIG_FILE has the redis.conf format, and - reads it from
+standard input. Directives on the command line take precedence: holdfast-node --port 7000
+
+Subcommands:
+  check-aof  Check the append-only file of a stopped node
+  check-rdb  Check the RDB snapshot of a stopped node
+  cli        Run a command on this pod's node, or open a prompt
+
+With --fix, a check backs up the file and then discards everything from the first error on.";
+
 /// A node that cannot start.
 #[derive(Debug, thiserror::Error)]
 enum StartError {
@@ -74,10 +93,7 @@ pub fn main_with_args(args: Vec<String>) -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Some("--help" | "-h") => {
-            println!("Usage: holdfast-node [CONFIG_FILE|-] [--directive value ...]");
-            println!("       holdfast-node check-aof [--fix] MANIFEST|FILE");
-            println!("       holdfast-node check-rdb [--fix] FILE");
-            println!("       holdfast-node cli [--config FILE] [COMMAND [WORD ...]]");
+            println!("{HELP}");
             return ExitCode::SUCCESS;
         }
         _ => {}
@@ -116,7 +132,7 @@ fn choose_pages(config: &Config) {
     if config.yes(Name::DisableThp)
         && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
     {
-        tracing::warn!("Failed to switch off transparent huge pages: {error}.");
+        tracing::warn!("Failed to disable transparent huge pages: {error}.");
     }
 }
 
@@ -145,11 +161,11 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     time_budget::count_processors();
     allocator::start(config.clone()).map_err(system("start a thread"))?;
     cpu_affinity::warn_of_threads(&config);
-    let unix = listen_unix(&config).map_err(system("listen at `unixsocket`"))?;
+    let unix = listen_unix(&config).map_err(system("listen on `unixsocket`"))?;
     write_pid_file(&config);
-    let poll = mio::Poll::new().map_err(system("make a poll"))?;
-    let waker = mio::Waker::new(poll.registry(), MAILBOX).map_err(system("make a waker"))?;
-    let registry = poll.registry().try_clone().map_err(system("share a poll"))?;
+    let poll = mio::Poll::new().map_err(system("create the poller"))?;
+    let waker = mio::Waker::new(poll.registry(), MAILBOX).map_err(system("create a waker"))?;
+    let registry = poll.registry().try_clone().map_err(system("clone the poller"))?;
     let (to_core, core_mailbox) = mailbox(Some(Arc::new(waker)));
     let seed = random::<16>()?;
     let store = Store::new(StoreConfig {
@@ -184,11 +200,13 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;
     let mut event_loop = EventLoop::new(poll, core_mailbox);
-    event_loop.serve(&mut core, listeners, false).map_err(system("watch the client port"))?;
-    serve_unix(&mut core, unix).map_err(system("watch the socket in the file system"))?;
-    event_loop.serve(&mut core, secured, true).map_err(system("watch the TLS port"))?;
+    event_loop.serve(&mut core, listeners, false).map_err(system("register the client port"))?;
+    serve_unix(&mut core, unix).map_err(system("register the Unix socket"))?;
+    event_loop.serve(&mut core, secured, true).map_err(system("register the TLS port"))?;
     let is_secured = core.config.int(Name::TlsPort) != 0;
-    event_loop.serve(&mut core, external, is_secured).map_err(system("watch the outer port"))?;
+    event_loop
+        .serve(&mut core, external, is_secured)
+        .map_err(system("register the external port"))?;
     oom_score::follow_role(&mut core);
     cpu_affinity::bind(&core.config, Name::ServerCpulist);
     load(&mut core, &mut event_loop)?;
@@ -211,13 +229,15 @@ fn tell_supervisor(supervised: &str) {
         "systemd" | "auto" if is_there => {
             let states = [NotifyState::Ready, NotifyState::Status("Ready to accept connections")];
             if let Err(error) = sd_notify::notify(&states) {
-                tracing::warn!("Failed to tell systemd that the node serves: {error}.");
+                tracing::warn!("Failed to notify systemd of readiness: {error}.");
             }
         }
         "systemd" => {
             tracing::warn!("systemd supervision requested, but NOTIFY_SOCKET not found");
         }
-        "upstart" => tracing::warn!("Upstart is not told that the node serves: nobody has it."),
+        "upstart" => tracing::warn!(
+            "`supervised upstart` is not supported; no readiness notification is sent."
+        ),
         _ => {}
     }
 }
@@ -234,7 +254,7 @@ fn load(core: &mut Core, event_loop: &mut EventLoop) -> Result<(), StartError> {
     persistence::load(core, &mut |core| event_loop.turn(core, Some(0))).inspect_err(|error| {
         if matches!(error, BootError::File(LoadError::Snapshot { .. })) {
             // The words that operators of Redis look for.
-            tracing::error!("A snapshot's integrity check failed: {error}");
+            tracing::error!("RDB integrity check failed: {error}");
             tracing::error!("Terminating server after rdb file reading failure.");
         }
     })?;
@@ -281,7 +301,8 @@ fn remove_pid_file(config: &Config) {
 /// The first signal asks the core to end the node in an orderly way, the second ends it. A terminal
 /// that closes (SIGHUP) ends nothing, as with Redis.
 fn watch_signals(to_core: Outbox<ToCore>, shared: Arc<Shared>) -> Result<(), StartError> {
-    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(system("watch signals"))?;
+    let mut signals =
+        Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(system("install signal handlers"))?;
     let watch = move || {
         for signal in signals.forever().filter(|signal| *signal != SIGHUP) {
             let asked = &shared.stats.shutdown_asked;

@@ -113,7 +113,7 @@ impl ControlConnections {
                     if self.connections.len() < CONNECTIONS_MAX
                         && let Err(error) = self.add(socket, from.ip(), registry, now_ms)
                     {
-                        tracing::warn!("failed to take in a control connection: {error}");
+                        tracing::warn!("failed to set up a control connection: {error}");
                     }
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}

@@ -30,7 +30,7 @@ impl Bus {
             ControlCommand::State => {
                 let state = self.state();
                 let text = serde_json::to_vec(&state)
-                    .map_err(|error| format!("ERR failed to write the state as JSON: {error}"));
+                    .map_err(|error| format!("ERR failed to encode the state as JSON: {error}"));
                 let reply = text.map(|text| {
                     Box::new(move |out: &mut ReplyBuf| out.bulk(&text))
                         as crate::messages::WriteReply

@@ -90,7 +90,7 @@ impl Bus {
         if let Err(error) = self.poll.poll(ready, Some(patience))
             && error.kind() != std::io::ErrorKind::Interrupted
         {
-            tracing::error!("The cluster bus failed to wait for its sockets: {error}.");
+            tracing::error!("The cluster bus failed to poll its sockets: {error}.");
             std::thread::sleep(Duration::from_millis(10));
         }
         self.now_ms = self.shared.clock.now_ms();
@@ -274,7 +274,7 @@ impl Bus {
     }
 
     fn persist_failed(&mut self, ticket: Ticket) {
-        tracing::error!("The cluster configuration could not be written; it is tried again.");
+        tracing::error!("The cluster configuration could not be written; retrying.");
         self.events.push_back(Event::PersistFailed { ticket });
         self.refuse_answers(ticket);
         if let Some(next) = self.record.failed(ticket, self.now_ms) {

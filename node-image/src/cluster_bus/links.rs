@@ -271,7 +271,10 @@ impl Links {
         let waiting = link.stream.outbox_used();
         let is_message = bus::is_published(frame);
         if is_message && waiting + frame.len() > UNREAD_WITH_MESSAGES_MAX {
-            tracing::debug!("A message to {} was lost: it reads slowly.", link.stream.peer_ip);
+            tracing::debug!(
+                "Dropped a message to {}: the node is reading too slowly.",
+                link.stream.peer_ip
+            );
             self.shared.bus.outgoing.lose();
             return;
         }
@@ -301,7 +304,7 @@ impl Links {
         let limit = self.shared.config.load().size(Name::ClusterLinkSendbufLimit);
         if sent.is_ok() && limit > 0 && link.stream.outbox_used() > limit {
             tracing::warn!(
-                "A link to {} was cut: more waits than cluster-link-sendbuf-limit allows.",
+                "Closed the bus link to {}: its send buffer exceeded cluster-link-sendbuf-limit.",
                 link.stream.peer_ip
             );
             self.close(id);
@@ -309,7 +312,7 @@ impl Links {
             return;
         }
         if let Err(gone) = sent {
-            tracing::debug!("A link to {} ended: {gone}.", link.stream.peer_ip);
+            tracing::debug!("The bus link to {} closed: {gone}.", link.stream.peer_ip);
             self.lose(id, &gone, events);
         }
     }
@@ -379,10 +382,13 @@ impl Links {
         let greedy = !is_of_member && waiting > STRANGER_BYTES_FREE && self.strangers_are_greedy();
         if !judged || greedy {
             // The stream cannot be understood any more: there is no next frame to look for.
-            let why =
-                if greedy { "sends too much for a stranger" } else { "sent what is no frame" };
+            let why = if greedy {
+                "sent too much data before identifying itself"
+            } else {
+                "sent an invalid frame"
+            };
             if let Some(link) = self.links.get(&id) {
-                tracing::debug!("A link to {} was closed: it {why}.", link.stream.peer_ip);
+                tracing::debug!("Closed the bus link to {}: the peer {why}.", link.stream.peer_ip);
             }
             self.close(id);
             events.push_back(Event::Closed { link: id, reset: false });

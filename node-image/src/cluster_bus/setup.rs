@@ -56,7 +56,7 @@ pub enum StartError {
         path: String,
     },
     /// `control-port` without a password would obey anybody.
-    #[error("control-port needs control-password-file")]
+    #[error("control-port requires control-password-file")]
     NoPassword,
 }
 
@@ -82,8 +82,8 @@ impl Parts {
 
 /// Opens the sockets. Outside a cluster there are none, and nobody reads the mailbox.
 pub fn open(config: &Config) -> Result<Parts, StartError> {
-    let poll = Poll::new().map_err(system("make a poll"))?;
-    let waker = mio::Waker::new(poll.registry(), WAKE).map_err(system("make a waker"))?;
+    let poll = Poll::new().map_err(system("create the poller"))?;
+    let waker = mio::Waker::new(poll.registry(), WAKE).map_err(system("create a waker"))?;
     let (outbox, inbox) = mailbox(Some(Arc::new(waker)));
     let (mut bus_listeners, mut control_listeners) = (Vec::new(), Vec::new());
     if config.cluster_enabled() {
@@ -96,7 +96,7 @@ pub fn open(config: &Config) -> Result<Parts, StartError> {
     for (n, listener) in bus_listeners.iter_mut().chain(&mut control_listeners).enumerate() {
         let token = Token(LISTENERS + n);
         let registered = poll.registry().register(listener, token, Interest::READABLE);
-        registered.map_err(system("watch a port"))?;
+        registered.map_err(system("register a listener"))?;
     }
     Ok(Parts { poll, outbox, inbox, bus_listeners, control_listeners })
 }
@@ -132,11 +132,12 @@ fn build(
     tracing::info!("Node id is {}.", node.id());
     if let Some(volume) = node.foreign_volume() {
         tracing::warn!(
-            "This volume belongs to the cluster {volume}, and holdfast-cluster-id is another one. \
-             Nothing is served, read or written before HOLDFAST ADOPT {volume}."
+            "This volume belongs to cluster {volume}, which differs from holdfast-cluster-id. The \
+             node will not serve clients or touch the data until it receives HOLDFAST ADOPT \
+             {volume}."
         );
     }
-    let registry = parts.poll.registry().try_clone().map_err(system("share a poll"))?;
+    let registry = parts.poll.registry().try_clone().map_err(system("clone the poller"))?;
     let password_file = config.text(Name::ControlPasswordFile).into();
     let controls = ControlConnections::new(password_file, read_fence(&config)?)
         .map_err(system("read control-password-file"))?;

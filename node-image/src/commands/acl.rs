@@ -81,7 +81,7 @@ fn genpass(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let digits = (bits as usize).div_ceil(4);
     let mut bytes = vec![0; digits.div_ceil(2)];
     getrandom::fill(&mut bytes)
-        .map_err(|error| CommandError::text(format!("ERR no random bytes: {error}")))?;
+        .map_err(|error| CommandError::text(format!("ERR failed to get random bytes: {error}")))?;
     let text = secrets::hex(&bytes);
     ctx.reply.bulk_str(text.get(..digits).unwrap_or(&text));
     Ok(Outcome::Done)
@@ -135,21 +135,21 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     const LINES: &[&str] = &[
         "ACL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "CAT [<category>]",
-        "    Show the categories of commands, or the commands of one.",
+        "    List the command categories, or the commands in one.",
         "DELUSER <username> [<username> ...]",
-        "    Delete users and end their connections.",
+        "    Delete users and close their connections.",
         "DRYRUN <username> <command> [<arg> ...]",
-        "    Tell whether a user could run a command, without running it.",
+        "    Check whether a user can run a command, without running it.",
         "GETUSER <username>",
-        "    Show what a user may do.",
+        "    Show a user's permissions.",
         "GENPASS [<bits>]",
-        "    Make a password of 256, or so many, random bits.",
+        "    Generate a random password of <bits> bits (default: 256).",
         "LIST",
-        "    Show all users as lines of the configuration file.",
+        "    List all users in configuration file format.",
         "LOAD",
-        "    Read the users from the ACL file.",
+        "    Reload the users from the ACL file.",
         "LOG [<count> | RESET]",
-        "    Show, or forget, what was refused.",
+        "    Show or clear the log of denied operations.",
         "SAVE",
         "    Write the users to the ACL file.",
         "SETUSER <username> <attribute> [<attribute> ...]",

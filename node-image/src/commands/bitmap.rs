@@ -73,7 +73,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "2.2.0",
-        summary: "Gives a bit of a string.",
+        summary: "Returns a bit of a string.",
         handler: basic::getbit,
         ..BITMAP
     },
@@ -83,7 +83,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "2.2.0",
-        summary: "Sets or clears a bit of a string and gives what it was.",
+        summary: "Sets or clears a bit of a string and returns its previous value.",
         handler: basic::setbit,
         ..BITMAP
     },

@@ -34,7 +34,7 @@ pub const COMMANDS: &[Command] = &[Command {
     arity: -2,
     flags: Flags::NONE,
     since: "2.4.0",
-    summary: "Looks at connections and changes them.",
+    summary: "A container for client connection commands.",
     group: Group::Connection,
     complexity: "Depends on subcommand.",
     subcommands: SUBCOMMANDS,
@@ -46,7 +46,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "caching",
         arity: 3,
         since: "6.0.0",
-        summary: "Says whether the keys of the next command are tracked.",
+        summary: "Controls whether the keys of the next command are tracked.",
         handler: tracking::caching,
         ..SUB
     },
@@ -55,7 +55,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -3,
         flags: COMMON.and(Flags::ALLOW_BUSY),
         since: "8.0.0",
-        summary: "Says what the client understands.",
+        summary: "Declares the client's capabilities.",
         handler: capa,
         ..SUB
     },
@@ -63,7 +63,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "getname",
         arity: 2,
         since: "2.6.9",
-        summary: "Tells the name of this connection.",
+        summary: "Returns the name of this connection.",
         handler: getname,
         ..SUB
     },
@@ -71,7 +71,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "getredir",
         arity: 2,
         since: "6.0.0",
-        summary: "Tells which connection hears of this one's tracked keys.",
+        summary: "Returns the ID of the client that receives this connection's invalidation messages.",
         handler: tracking::getredir,
         ..SUB
     },
@@ -88,7 +88,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "id",
         arity: 2,
         since: "5.0.0",
-        summary: "Tells the number of this connection.",
+        summary: "Returns the ID of this connection.",
         handler: id,
         ..SUB
     },
@@ -105,7 +105,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -3,
         flags: ADMIN,
         since: "2.4.0",
-        summary: "Ends connections, by address or by filters.",
+        summary: "Closes connections by address or by filter.",
         complexity: "O(N) where N is the number of client connections",
         handler: listing::kill,
         ..SUB
@@ -115,7 +115,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -2,
         flags: ADMIN,
         since: "2.4.0",
-        summary: "Describes connections, a line each.",
+        summary: "Lists the client connections.",
         complexity: "O(N) where N is the number of client connections",
         handler: listing::list,
         ..SUB
@@ -125,7 +125,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 3,
         flags: ADMIN,
         since: "7.0.0",
-        summary: "Keeps this connection when clients use too much memory, or no longer.",
+        summary: "Controls whether this connection is exempt from client eviction.",
         handler: no_evict,
         ..SUB
     },
@@ -143,7 +143,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -3,
         flags: ADMIN,
         since: "2.9.50",
-        summary: "Lets clients wait for some time.",
+        summary: "Pauses clients for a given time.",
         handler: pause,
         ..SUB
     },
@@ -160,7 +160,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 4,
         flags: COMMON.and(Flags::ALLOW_BUSY),
         since: "7.2.0",
-        summary: "Tells the name and version of the client's library.",
+        summary: "Sets the name or version of the client library.",
         handler: setinfo,
         ..SUB
     },
@@ -168,7 +168,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "setname",
         arity: 3,
         since: "2.6.9",
-        summary: "Gives this connection a name.",
+        summary: "Sets the name of this connection.",
         handler: setname,
         ..SUB
     },
@@ -176,7 +176,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "tracking",
         arity: -3,
         since: "6.0.0",
-        summary: "Turns messages about changes of keys on or off.",
+        summary: "Controls server-assisted client-side caching.",
         complexity: "O(1), and some more for broadcast prefixes.",
         handler: tracking::tracking,
         ..SUB
@@ -185,7 +185,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "trackinginfo",
         arity: 2,
         since: "6.2.0",
-        summary: "Tells how the connection tracks keys.",
+        summary: "Returns the tracking settings of this connection.",
         handler: tracking::trackinginfo,
         ..SUB
     },
@@ -194,7 +194,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -3,
         flags: ADMIN,
         since: "5.0.0",
-        summary: "Ends the waiting of another client.",
+        summary: "Unblocks a blocked client.",
         complexity: "O(log N) where N is the number of client connections",
         handler: unblock,
         ..SUB
@@ -204,7 +204,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 2,
         flags: ADMIN,
         since: "6.2.0",
-        summary: "Ends a pause of clients.",
+        summary: "Resumes paused clients.",
         complexity: "O(N) Where N is the number of paused clients",
         handler: unpause,
         ..SUB
@@ -214,9 +214,9 @@ const SUBCOMMANDS: &[Command] = &[
 const HELP: &[&str] = &[
     "CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CACHING (YES|NO)",
-    "    Track the keys of the next command, or do not.",
+    "    Enable or disable tracking of the next command's keys.",
     "GETREDIR",
-    "    Return the ID of the client that is told instead of this one.",
+    "    Return the ID of the client that receives this connection's invalidation messages.",
     "GETNAME",
     "    Return the name of the current connection.",
     "ID",
@@ -233,15 +233,15 @@ const HELP: &[&str] = &[
     "    * USER <username>",
     "    * SKIPME (YES|NO)",
     "    * ID <client-id> [<client-id> ...]",
-    "    * MAXAGE <seconds>, IDLE <seconds>: so old or so long silent, or more",
+    "    * MAXAGE <seconds>, IDLE <seconds>: at least this old, or idle at least this long",
     "    * NAME, LIB-NAME, LIB-VER, IP, DB, FLAGS, CAPA <value>",
-    "    Most options mean the others with NOT- before them.",
+    "    Prefix most options with NOT- to negate them.",
     "LIST [<option> <value> [<option> <value> [...]]]",
     "    Return information about client connections. Options are those of KILL.",
     "NO-EVICT (ON|OFF)",
     "    Protect current client connection from eviction.",
     "NO-TOUCH (ON|OFF)",
-    "    Do not count this connection's reads as use of keys.",
+    "    Do not update the LRU/LFU data of keys that this connection reads.",
     "PAUSE <timeout> [WRITE|ALL]",
     "    Suspend all, or just write, clients for <timeout> milliseconds.",
     "REPLY (ON|OFF|SKIP)",
@@ -252,9 +252,9 @@ const HELP: &[&str] = &[
     "    Assign the name <name> to the current connection.",
     "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]",
     "         [OPTIN] [OPTOUT] [NOLOOP]",
-    "    Be told when keys change that this connection has read.",
+    "    Control server-assisted client-side caching.",
     "TRACKINGINFO",
-    "    Return how this connection tracks keys.",
+    "    Return the tracking settings of the current connection.",
     "UNBLOCK <clientid> [TIMEOUT|ERROR]",
     "    Unblock the specified blocked client.",
     "UNPAUSE",
@@ -277,7 +277,7 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn me<'a>(ctx: &'a mut Ctx<'_>) -> Result<&'a mut Client, CommandError> {
-    let gone = CommandError::new("ERR the connection has ended");
+    let gone = CommandError::new("ERR the connection is closed");
     ctx.core.clients.get_mut(ctx.client).ok_or(gone)
 }
 

@@ -57,7 +57,7 @@ pub const COMMANDS: &[Command] = &[
         name: "cluster",
         arity: -2,
         since: "3.0.0",
-        summary: "A container for commands about the cluster.",
+        summary: "A container for cluster commands.",
         group: Group::Cluster,
         complexity: "Depends on subcommand.",
         subcommands: SUBCOMMANDS,
@@ -71,9 +71,9 @@ pub const COMMANDS: &[Command] = &[
         keys: &[KeySpec::one(1, KeyUse::NotKey)],
         find_keys: Some(scan::find_cursor),
         since: "9.1.0",
-        summary: "Walks the keys of the whole cluster in steps.",
+        summary: "Iterates over the keys of the whole cluster.",
         group: Group::Cluster,
-        complexity: "O(N) where N is the number of keys looked at",
+        complexity: "O(N) where N is the number of keys scanned",
         handler: scan::cluster_scan,
         ..Command::BLANK
     },
@@ -84,16 +84,16 @@ const NODES: &str = "O(N) where N is the number of nodes in the cluster";
 const SLOTS: &str = "O(N) where N is the number of slots named";
 
 const SUBCOMMANDS: &[Command] = &[
-    sub("addslots", -3, ORDER, "3.0.0", SLOTS, "Gives free slots to this node.", ask_bus),
-    sub("addslotsrange", -4, ORDER, "7.0.0", SLOTS, "Gives free slots to this node.", ask_bus),
-    sub("bumpepoch", 2, ORDER, "3.0.0", ONE, "Takes a new configuration epoch.", ask_bus),
+    sub("addslots", -3, ORDER, "3.0.0", SLOTS, "Assigns unowned slots to this node.", ask_bus),
+    sub("addslotsrange", -4, ORDER, "7.0.0", SLOTS, "Assigns unowned slots to this node.", ask_bus),
+    sub("bumpepoch", 2, ORDER, "3.0.0", ONE, "Advances this node's config epoch.", ask_bus),
     sub(
         "cancelslotmigrations",
         2,
         ORDER,
         "9.0.0",
         "O(N) where N is the number of migrations",
-        "Stops slot migrations where they can be stopped in order.",
+        "Cancels the slot migrations that can still be cancelled safely.",
         migrate_slots,
     ),
     sub(
@@ -102,7 +102,7 @@ const SUBCOMMANDS: &[Command] = &[
         COUNT,
         "3.0.0",
         "O(N) where N is the number of reports",
-        "Tells how many nodes report a node as failing.",
+        "Returns the number of failure reports for a node.",
         ask_bus,
     ),
     sub(
@@ -111,7 +111,7 @@ const SUBCOMMANDS: &[Command] = &[
         READ,
         "3.0.0",
         ONE,
-        "Tells how many keys a slot has here.",
+        "Returns the number of local keys in a slot.",
         count_keys_in_slot,
     ),
     sub(
@@ -120,7 +120,7 @@ const SUBCOMMANDS: &[Command] = &[
         ORDER,
         "3.0.0",
         SLOTS,
-        "Makes slots ownerless in this node's view.",
+        "Marks slots as unassigned in this node's view.",
         ask_bus,
     ),
     sub(
@@ -129,7 +129,7 @@ const SUBCOMMANDS: &[Command] = &[
         ORDER,
         "7.0.0",
         SLOTS,
-        "Makes slots ownerless in this node's view.",
+        "Marks slots as unassigned in this node's view.",
         ask_bus,
     ),
     sub(
@@ -138,7 +138,7 @@ const SUBCOMMANDS: &[Command] = &[
         ORDER,
         "3.0.0",
         ONE,
-        "Makes this replica the primary of its shard.",
+        "Promotes this replica to primary of its shard.",
         ask_bus,
     ),
     sub(
@@ -150,7 +150,7 @@ const SUBCOMMANDS: &[Command] = &[
         "Deletes all keys of a slot.",
         flush_slot,
     ),
-    sub("flushslots", 2, ORDER, "3.0.0", ONE, "Gives up all slots of an empty node.", ask_bus),
+    sub("flushslots", 2, ORDER, "3.0.0", ONE, "Unassigns all slots of an empty node.", ask_bus),
     sub("forget", 3, ORDER, "3.0.0", ONE, "Removes a node from this node's view.", ask_bus),
     sub(
         "getkeysinslot",
@@ -158,7 +158,7 @@ const SUBCOMMANDS: &[Command] = &[
         READ,
         "3.0.0",
         "O(N) where N is the number of keys asked for",
-        "Names keys of a slot.",
+        "Lists the keys in a slot.",
         get_keys_in_slot,
     ),
     sub(
@@ -167,7 +167,7 @@ const SUBCOMMANDS: &[Command] = &[
         READ,
         "9.0.0",
         "O(N) where N is the number of migrations",
-        "Lists slot migrations that run or have run.",
+        "Lists running and recent slot migrations.",
         migrate_slots,
     ),
     sub("help", 2, Flags::LOADING.and(Flags::STALE), "5.0.0", ONE, "Lists the subcommands.", help),
@@ -178,11 +178,19 @@ const SUBCOMMANDS: &[Command] = &[
         READ,
         "3.0.0",
         "O(N) where N is the number of bytes of the key",
-        "Tells the slot of a key.",
+        "Returns the hash slot of a key.",
         key_slot_of,
     ),
     sub("links", 2, READ, "7.0.0", NODES, "Lists the connections of the cluster bus.", ask_bus),
-    sub("meet", -4, ORDER, "3.0.0", ONE, "Makes another node's acquaintance.", ask_bus),
+    sub(
+        "meet",
+        -4,
+        ORDER,
+        "3.0.0",
+        ONE,
+        "Connects to another node and adds it to the cluster.",
+        ask_bus,
+    ),
     sub(
         "migrateslots",
         -6,
@@ -192,9 +200,9 @@ const SUBCOMMANDS: &[Command] = &[
         "Moves slots with their keys to other nodes.",
         migrate_slots,
     ),
-    sub("myid", 2, READ, "3.0.0", ONE, "Tells this node's id.", ask_bus),
-    sub("myshardid", 2, READ, "7.2.0", ONE, "Tells the id of this node's shard.", ask_bus),
-    sub("nodes", 2, READ, "3.0.0", NODES, "Lists the nodes as nodes.conf does.", ask_bus),
+    sub("myid", 2, READ, "3.0.0", ONE, "Returns this node's id.", ask_bus),
+    sub("myshardid", 2, READ, "7.2.0", ONE, "Returns the id of this node's shard.", ask_bus),
+    sub("nodes", 2, READ, "3.0.0", NODES, "Lists the nodes in nodes.conf format.", ask_bus),
     sub("replicas", 3, COUNT, "5.0.0", NODES, "Lists the replicas of a primary.", ask_bus),
     sub("replicate", -3, ORDER, "3.0.0", ONE, "Makes this node the replica of a primary.", ask_bus),
     sub(
@@ -203,7 +211,7 @@ const SUBCOMMANDS: &[Command] = &[
         RESET,
         "3.0.0",
         "O(N) where N is the number of nodes; a replica is emptied",
-        "Makes this node forget its cluster.",
+        "Resets this node's cluster state.",
         ask_bus,
     ),
     sub("saveconfig", 2, ORDER, "3.0.0", ONE, "Writes nodes.conf.", ask_bus),
@@ -222,7 +230,7 @@ const SUBCOMMANDS: &[Command] = &[
         ORDER,
         "3.0.0",
         ONE,
-        "Changes the owner or the migration of a slot.",
+        "Sets the owner or the migration state of a slot.",
         ask_bus,
     ),
     sub("shards", 2, READ, "7.0.0", NODES, "Lists the shards with their slots and nodes.", ask_bus),
@@ -233,7 +241,7 @@ const SUBCOMMANDS: &[Command] = &[
         Flags::STALE.and(Flags::LOADING),
         "8.0.0",
         "O(N) where N is the number of slots; O(N*log(N)) with ORDERBY",
-        "Tells what the slots of this node hold and cost.",
+        "Returns usage statistics for this node's slots.",
         slot_stats::slot_stats,
     ),
     sub("slots", 2, READ, "3.0.0", NODES, "Lists ranges of slots with their nodes.", ask_bus),
@@ -332,7 +340,7 @@ fn flush_slot(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
         _ => return Err(CommandError::SYNTAX),
     }
     if ctx.core.migrations.exports.closes(slot) {
-        return Err(CommandError::new("TRYAGAIN The slot is just being handed over"));
+        return Err(CommandError::new("TRYAGAIN The slot is being transferred to another node"));
     }
     if ctx.core.store.hidden_slots().contains(slot) {
         // What is on its way here belongs to another node still.

@@ -34,7 +34,7 @@ pub const COMMANDS: &[Command] = &[Command {
     flags: COMMON,
     extra_categories: Categories::CONNECTION,
     since: "2.8.13",
-    summary: "Tells what clients need to know about commands.",
+    summary: "Returns details about commands.",
     group: Group::Server,
     complexity: "O(N) where N is the total number of commands",
     handler: all,
@@ -44,7 +44,7 @@ pub const COMMANDS: &[Command] = &[Command {
             name: "docs",
             arity: -2,
             since: "7.0.0",
-            summary: "Tells what people need to know about commands.",
+            summary: "Returns the documentation of commands.",
             complexity: "O(N) where N is the number of commands to look up",
             handler: docs::docs,
             ..SUB
@@ -52,7 +52,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "getkeys",
             arity: -4,
-            summary: "Tells which words of a command are keys.",
+            summary: "Extracts the keys from a command.",
             complexity: "O(N) where N is the number of arguments to the command",
             handler: getkeys,
             ..SUB
@@ -61,7 +61,7 @@ pub const COMMANDS: &[Command] = &[Command {
             name: "getkeysandflags",
             arity: -4,
             since: "7.0.0",
-            summary: "Tells which words of a command are keys, and what it does with each.",
+            summary: "Extracts the keys and their access flags from a command.",
             complexity: "O(N) where N is the number of arguments to the command",
             handler: getkeysandflags,
             ..SUB
@@ -77,7 +77,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "info",
             arity: -2,
-            summary: "Tells what clients need to know about commands.",
+            summary: "Returns details about commands.",
             complexity: "O(N) where N is the number of commands to look up",
             handler: info,
             ..SUB

@@ -36,7 +36,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "get",
         arity: 4,
-        summary: "Gives the entries of a log.",
+        summary: "Returns the entries of a log.",
         complexity: "O(N) where N is the number of entries returned",
         handler: get,
         ..BASE

@@ -27,14 +27,14 @@ pub const COMMANDS: &[Command] = &[Command {
     name: "config",
     arity: -2,
     since: "2.0.0",
-    summary: "Looks at directives and changes them.",
+    summary: "A container for configuration commands.",
     group: Group::Server,
     complexity: "Depends on subcommand.",
     subcommands: &[
         Command {
             name: "get",
             arity: -3,
-            summary: "Tells directives that match patterns, as they are in force.",
+            summary: "Returns the current values of the directives that match patterns.",
             complexity: "O(N) when N is the number of configuration parameters provided",
             handler: get,
             ..SUB
@@ -42,7 +42,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "set",
             arity: -4,
-            summary: "Changes directives, all of them or none.",
+            summary: "Sets directives atomically.",
             complexity: "O(N) when N is the number of configuration parameters provided",
             handler: set,
             ..SUB
@@ -51,14 +51,14 @@ pub const COMMANDS: &[Command] = &[Command {
             name: "rewrite",
             arity: 2,
             since: "2.8.0",
-            summary: "Writes the directives in force to the configuration file.",
+            summary: "Writes the current configuration to the configuration file.",
             handler: rewrite,
             ..SUB
         },
         Command {
             name: "resetstat",
             arity: 2,
-            summary: "Sets the counters of INFO to zero.",
+            summary: "Resets the statistics of INFO.",
             handler: resetstat,
             ..SUB
         },

@@ -36,14 +36,14 @@ pub const COMMANDS: &[Command] = &[Command {
     arity: -2,
     flags: Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::LOADING).and(Flags::STALE),
     since: "1.0.0",
-    summary: "Looks inside and makes rare things happen, for tests.",
+    summary: "A container for debugging and testing commands.",
     group: Group::Server,
     complexity: "Depends on subcommand.",
     subcommands: &[
         Command {
             name: "aof-flush-sleep",
             arity: 3,
-            summary: "Lets the disk rest before each write of the append-only file.",
+            summary: "Sleeps before each write to the append-only file.",
             handler: stream::aof_flush_sleep,
             ..SUB
         },
@@ -64,7 +64,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "sleep",
             arity: 3,
-            summary: "Stops the node for some seconds, as if its process were stopped.",
+            summary: "Blocks the node for a number of seconds, as if its process were stopped.",
             handler: sleep,
             ..SUB
         },
@@ -72,28 +72,28 @@ pub const COMMANDS: &[Command] = &[Command {
             name: "object",
             arity: 3,
             keys: &[KeySpec::one(2, KeyUse::ReadMeta)],
-            summary: "Shows how a value is kept.",
+            summary: "Returns low-level information about a value.",
             handler: object,
             ..SUB
         },
         Command {
             name: "migration-hold",
             arity: 3,
-            summary: "Lets slot migrations rest at a stage of their hand-over; 0 for none.",
+            summary: "Pauses slot migrations at a stage of the ownership transfer; 0 for none.",
             handler: super::holdfast::migration_hold,
             ..SUB
         },
         Command {
             name: "pause-cron",
             arity: 3,
-            summary: "Stops what is due by time, or lets it go on.",
+            summary: "Pauses or resumes periodic tasks.",
             handler: pause_cron,
             ..SUB
         },
         Command {
             name: "replybuffer",
             arity: 4,
-            summary: "Says whether, and after how long, large reply buffers are given back.",
+            summary: "Controls whether and when large reply buffers shrink.",
             handler: replybuffer,
             ..SUB
         },
@@ -107,14 +107,14 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "set-disable-deny-scripts",
             arity: 3,
-            summary: "Lets scripts run what they otherwise may not, or forbids it again.",
+            summary: "Controls whether scripts may run commands that are normally denied to them.",
             handler: set_disable_deny_scripts,
             ..SUB
         },
         Command {
             name: "set-skip-checksum-validation",
             arity: 3,
-            summary: "Lets RESTORE take payloads whose sum is wrong, or not any more.",
+            summary: "Controls whether RESTORE accepts payloads with a wrong checksum.",
             handler: set_skip_checksum_validation,
             ..SUB
         },
@@ -128,21 +128,21 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "digest",
             arity: 2,
-            summary: "Gives one number for all keys and values.",
+            summary: "Returns a digest of the whole dataset.",
             handler: digest,
             ..SUB
         },
         Command {
             name: "digest-value",
             arity: -2,
-            summary: "Gives a number for each value that is here, whoever owns its slot.",
+            summary: "Returns a digest of each given value, regardless of who owns its slot.",
             handler: digest_value,
             ..SUB
         },
         Command {
             name: "quicklist-packed-threshold",
             arity: 3,
-            summary: "Sets the size from which an element of a list is a node by itself.",
+            summary: "Sets the size at which a list element gets its own node.",
             handler: quicklist_packed_threshold,
             ..SUB
         },
@@ -156,7 +156,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "loadaof",
             arity: 2,
-            summary: "Loads the append-only file in place of the data.",
+            summary: "Replaces the dataset with the contents of the append-only file.",
             handler: reload::load_aof,
             ..SUB
         },
@@ -171,21 +171,21 @@ pub const COMMANDS: &[Command] = &[Command {
             name: "populate",
             arity: -3,
             flags: SUB.flags.and(Flags::WRITE),
-            summary: "Makes keys that hold strings.",
+            summary: "Creates string keys.",
             handler: populate,
             ..SUB
         },
         Command {
             name: "protocol",
             arity: 3,
-            summary: "Replies with one value of a type of the protocol.",
+            summary: "Returns a test value of a RESP type.",
             handler: protocol::protocol,
             ..SUB
         },
         Command {
             name: "replicate",
             arity: -3,
-            summary: "Sends replicas a command that has not run here.",
+            summary: "Sends a command to replicas without running it locally.",
             handler: stream::replicate,
             ..SUB
         },
@@ -399,9 +399,9 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     const LINES: &[&str] = &[
         "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "AOF-FLUSH-SLEEP <microseconds>",
-        "    Let the disk rest before each write of the append-only file.",
+        "    Sleep before each write to the append-only file.",
         "CLUSTERLINK KILL <to|from|all> <node-id>",
-        "    Close the links of the cluster bus to, from or with a node.",
+        "    Close the outbound, inbound or all cluster bus links with a node.",
         "CONFIG-REWRITE-FORCE-ALL",
         "    Write all directives to the configuration file.",
         "DIGEST",
@@ -417,22 +417,22 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         "PROTOCOL <type>",
         "    Reply with a test value of the specified type.",
         "LOADAOF",
-        "    Load the append-only file in place of the data.",
+        "    Replace the dataset with the contents of the append-only file.",
         "QUICKLIST-PACKED-THRESHOLD <size>",
-        "    Make elements of lists from <size> on nodes by themselves; 0 for the usual size.",
+        "    Store list elements of at least <size> in their own nodes; 0 restores the default.",
         "RELOAD [NOSAVE] [NOFLUSH] [MERGE]",
-        "    Save the snapshot on disk and reload it in place of the data. NOSAVE takes the file as",
-        "    it is, NOFLUSH keeps the data, MERGE lets the file win where both have a name.",
+        "    Save the RDB file and reload it. NOSAVE loads the existing file, NOFLUSH keeps",
+        "    the current data, and MERGE lets the file overwrite duplicate keys.",
         "PAUSE-CRON <0|1>",
-        "    Stop what is due by time, or let it go on.",
+        "    Pause or resume periodic tasks.",
         "REPLYBUFFER RESIZING <0|1>",
-        "    Keep reply buffers that have grown, or give them back.",
+        "    Disable or enable the shrinking of reply buffers.",
         "REPLICATE <command> [<arg> ...]",
-        "    Send replicas a command that has not run here.",
+        "    Send a command to replicas without running it locally.",
         "SET-ACTIVE-EXPIRE <0|1>",
         "    Turn the active expiry cycle off or on.",
         "SET-DISABLE-DENY-SCRIPTS <0|1>",
-        "    Forbid scripts what they otherwise may not run, or allow it.",
+        "    Set to 1 to let scripts run commands that are normally denied to them.",
         "SLEEP <seconds>",
         "    Stop the server for <seconds>. Decimals allowed.",
         "HELP",

@@ -19,7 +19,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
         since: "1.0.0",
-        summary: "Lets a key expire after some seconds.",
+        summary: "Sets a key's time to live in seconds.",
         group: Group::Generic,
         handler: expire,
         ..Command::BLANK
@@ -30,7 +30,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
         since: "1.2.0",
-        summary: "Lets a key expire at a time in seconds.",
+        summary: "Sets a key's expiry as a Unix time in seconds.",
         group: Group::Generic,
         handler: expireat,
         ..Command::BLANK
@@ -41,7 +41,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "7.0.0",
-        summary: "Tells when a key expires, in seconds.",
+        summary: "Returns a key's expiry as a Unix time in seconds.",
         group: Group::Generic,
         handler: expiretime,
         ..Command::BLANK
@@ -52,7 +52,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
         since: "2.2.0",
-        summary: "Takes the expiry off a key.",
+        summary: "Removes a key's expiry.",
         group: Group::Generic,
         handler: persist,
         ..Command::BLANK
@@ -63,7 +63,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
         since: "2.6.0",
-        summary: "Lets a key expire after some milliseconds.",
+        summary: "Sets a key's time to live in milliseconds.",
         group: Group::Generic,
         handler: pexpire,
         ..Command::BLANK
@@ -74,7 +74,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
         since: "2.6.0",
-        summary: "Lets a key expire at a time in milliseconds.",
+        summary: "Sets a key's expiry as a Unix time in milliseconds.",
         group: Group::Generic,
         handler: pexpireat,
         ..Command::BLANK
@@ -85,7 +85,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "7.0.0",
-        summary: "Tells when a key expires, in milliseconds.",
+        summary: "Returns a key's expiry as a Unix time in milliseconds.",
         group: Group::Generic,
         handler: pexpiretime,
         ..Command::BLANK
@@ -96,7 +96,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "2.6.0",
-        summary: "Tells how many milliseconds a key has left.",
+        summary: "Returns a key's time to live in milliseconds.",
         group: Group::Generic,
         handler: pttl,
         ..Command::BLANK
@@ -107,7 +107,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "1.0.0",
-        summary: "Tells how many seconds a key has left.",
+        summary: "Returns a key's time to live in seconds.",
         group: Group::Generic,
         handler: ttl,
         ..Command::BLANK

@@ -22,7 +22,7 @@ pub const COMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Copies a value to another key.",
         group: Group::Generic,
-        complexity: "O(N), N the elements of the value",
+        complexity: "O(N) where N is the number of elements of the value",
         handler: basic::copy,
         ..Command::BLANK
     },
@@ -34,7 +34,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Deletes keys.",
         group: Group::Generic,
-        complexity: "O(N), N the number of keys",
+        complexity: "O(N) where N is the number of keys",
         handler: basic::del,
         ..Command::BLANK
     },
@@ -44,9 +44,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "2.6.0",
-        summary: "Gives a value in the form that RESTORE takes.",
+        summary: "Serializes a value for RESTORE.",
         group: Group::Generic,
-        complexity: "O(N), N the size of the value",
+        complexity: "O(N) where N is the size of the value",
         handler: dump::dump,
         ..Command::BLANK
     },
@@ -58,7 +58,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Counts the keys that exist.",
         group: Group::Generic,
-        complexity: "O(N), N the number of keys",
+        complexity: "O(N) where N is the number of keys",
         handler: basic::exists,
         ..Command::BLANK
     },
@@ -68,9 +68,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         extra_categories: Categories::DANGEROUS,
         since: "1.0.0",
-        summary: "Lists all keys that fit a pattern.",
+        summary: "Lists all keys that match a pattern.",
         group: Group::Generic,
-        complexity: "O(N), N the keys of the database",
+        complexity: "O(N) where N is the number of keys of the database",
         handler: scan::keys,
         ..Command::BLANK
     },
@@ -89,7 +89,7 @@ pub const COMMANDS: &[Command] = &[
         name: "object",
         arity: -2,
         since: "2.2.3",
-        summary: "Looks at how a value is kept.",
+        summary: "A container for object introspection commands.",
         group: Group::Generic,
         subcommands: object::SUBCOMMANDS,
         ..Command::BLANK
@@ -99,7 +99,7 @@ pub const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::READONLY,
         since: "1.0.0",
-        summary: "Gives any key.",
+        summary: "Returns a random key.",
         group: Group::Generic,
         handler: basic::randomkey,
         ..Command::BLANK
@@ -110,7 +110,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE,
         keys: &[KeySpec::one(1, KeyUse::Take), KeySpec::one(2, KeyUse::Overwrite)],
         since: "1.0.0",
-        summary: "Gives a key another name.",
+        summary: "Renames a key.",
         group: Group::Generic,
         handler: basic::rename,
         ..Command::BLANK
@@ -121,7 +121,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Take), KeySpec::one(2, KeyUse::Create)],
         since: "1.0.0",
-        summary: "Gives a key another name that is not taken.",
+        summary: "Renames a key if the new name does not exist.",
         group: Group::Generic,
         handler: basic::renamenx,
         ..Command::BLANK
@@ -133,9 +133,9 @@ pub const COMMANDS: &[Command] = &[
         extra_categories: Categories::DANGEROUS,
         keys: &[KeySpec::one(1, KeyUse::Overwrite)],
         since: "2.6.0",
-        summary: "Makes a key from what DUMP gave.",
+        summary: "Creates a key from a DUMP payload.",
         group: Group::Generic,
-        complexity: "O(N), N the size of the value",
+        complexity: "O(N) where N is the size of the value",
         handler: dump::restore,
         ..Command::BLANK
     },
@@ -148,7 +148,7 @@ pub const COMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "RESTORE into a slot that is being imported.",
         group: Group::Server,
-        complexity: "O(N), N the size of the value",
+        complexity: "O(N) where N is the size of the value",
         handler: dump::restore,
         ..Command::BLANK
     },
@@ -157,9 +157,9 @@ pub const COMMANDS: &[Command] = &[
         arity: -2,
         flags: Flags::READONLY,
         since: "2.8.0",
-        summary: "Walks the keys of a database in steps.",
+        summary: "Iterates over the keys of a database.",
         group: Group::Generic,
-        complexity: "O(1) a call, O(N) for a whole walk",
+        complexity: "O(1) per call, O(N) for a complete iteration",
         handler: scan::scan,
         ..Command::BLANK
     },
@@ -177,7 +177,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Sorts the elements of a collection.",
         group: Group::Generic,
-        complexity: "O(N+M*log(M)), N the elements, M those given",
+        complexity: "O(N+M*log(M)) where N is the number of elements, M is the number returned",
         handler: sort::sort,
         ..Command::BLANK
     },
@@ -189,9 +189,9 @@ pub const COMMANDS: &[Command] = &[
         keys: &[KeySpec::one(1, KeyUse::Read), KeySpec::unknown(KeyUse::Read)],
         find_keys: Some(sort::find_keys_ro),
         since: "7.0.0",
-        summary: "Sorts without the wish to store.",
+        summary: "The read-only variant of SORT.",
         group: Group::Generic,
-        complexity: "O(N+M*log(M)), N the elements, M those given",
+        complexity: "O(N+M*log(M)) where N is the number of elements, M is the number returned",
         handler: sort::sort_ro,
         ..Command::BLANK
     },
@@ -201,9 +201,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         extra_categories: Categories::KEYSPACE.and(Categories::DANGEROUS),
         since: "4.0.0",
-        summary: "Exchanges the keys of two databases.",
+        summary: "Swaps two databases.",
         group: Group::Server,
-        complexity: "O(N), N the clients that watch or wait for keys",
+        complexity: "O(N) where N is the number of clients that watch or wait for keys",
         handler: basic::swapdb,
         ..Command::BLANK
     },
@@ -213,9 +213,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::rest(1, 1, KeyUse::ReadMeta)],
         since: "3.2.1",
-        summary: "Counts keys that exist, and counts them as used.",
+        summary: "Updates the access time of keys and counts those that exist.",
         group: Group::Generic,
-        complexity: "O(N), N the number of keys",
+        complexity: "O(N) where N is the number of keys",
         handler: basic::touch,
         ..Command::BLANK
     },
@@ -225,7 +225,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadMeta)],
         since: "1.0.0",
-        summary: "Tells the type of a value.",
+        summary: "Returns the type of a value.",
         group: Group::Generic,
         handler: basic::type_of,
         ..Command::BLANK

@@ -28,7 +28,7 @@ pub const COMMANDS: &[Command] = &[
         since: "3.2.0",
         summary: "Adds members with their longitudes and latitudes.",
         group: Group::Geo,
-        complexity: "O(log(N)) for each member, N the members",
+        complexity: "O(log(N)) for each member where N is the number of members",
         handler: add::geoadd,
         ..Command::BLANK
     },
@@ -38,9 +38,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "3.2.0",
-        summary: "Gives the distance between two members.",
+        summary: "Returns the distance between two members.",
         group: Group::Geo,
-        complexity: "O(log(N)), N the members",
+        complexity: "O(log(N)) where N is the number of members",
         handler: read::geodist,
         ..Command::BLANK
     },
@@ -50,9 +50,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "3.2.0",
-        summary: "Gives members as geohash strings.",
+        summary: "Returns members as geohash strings.",
         group: Group::Geo,
-        complexity: "O(log(N)) for each member, N the members",
+        complexity: "O(log(N)) for each member where N is the number of members",
         handler: read::geohash,
         ..Command::BLANK
     },
@@ -62,9 +62,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "3.2.0",
-        summary: "Gives the longitudes and latitudes of members.",
+        summary: "Returns the longitudes and latitudes of members.",
         group: Group::Geo,
-        complexity: "O(N), N the members named",
+        complexity: "O(N) where N is the number of members specified",
         handler: read::geopos,
         ..Command::BLANK
     },
@@ -74,9 +74,10 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::MOVABLEKEYS),
         keys: &[KeySpec::one(1, KeyUse::Read), store_key("STORE", 6), store_key("STOREDIST", 6)],
         since: "3.2.0",
-        summary: "Gives or stores the members within a distance of a point.",
+        summary: "Returns or stores the members within a distance of a point.",
         group: Group::Geo,
-        complexity: "O(N+log(M)), N the members near the circle, M all",
+        complexity: "O(N+log(M)) where N is the number of members near the circle, M is the total \
+                     number of members",
         handler: search::georadius,
         ..Command::BLANK
     },
@@ -86,9 +87,10 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "3.2.10",
-        summary: "Gives the members within a distance of a point.",
+        summary: "Returns the members within a distance of a point.",
         group: Group::Geo,
-        complexity: "O(N+log(M)), N the members near the circle, M all",
+        complexity: "O(N+log(M)) where N is the number of members near the circle, M is the total \
+                     number of members",
         handler: search::georadius_ro,
         ..Command::BLANK
     },
@@ -98,9 +100,10 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::MOVABLEKEYS),
         keys: &[KeySpec::one(1, KeyUse::Read), store_key("STORE", 5), store_key("STOREDIST", 5)],
         since: "3.2.0",
-        summary: "Gives or stores the members within a distance of a member.",
+        summary: "Returns or stores the members within a distance of a member.",
         group: Group::Geo,
-        complexity: "O(N+log(M)), N the members near the circle, M all",
+        complexity: "O(N+log(M)) where N is the number of members near the circle, M is the total \
+                     number of members",
         handler: search::georadiusbymember,
         ..Command::BLANK
     },
@@ -110,9 +113,10 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "3.2.10",
-        summary: "Gives the members within a distance of a member.",
+        summary: "Returns the members within a distance of a member.",
         group: Group::Geo,
-        complexity: "O(N+log(M)), N the members near the circle, M all",
+        complexity: "O(N+log(M)) where N is the number of members near the circle, M is the total \
+                     number of members",
         handler: search::georadiusbymember_ro,
         ..Command::BLANK
     },
@@ -122,9 +126,10 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "6.2.0",
-        summary: "Gives the members inside a circle, a box or a polygon.",
+        summary: "Returns the members inside a circle, a box or a polygon.",
         group: Group::Geo,
-        complexity: "O(N+log(M)), N the members near the shape, M all",
+        complexity: "O(N+log(M)) where N is the number of members near the shape, M is the total \
+                     number of members",
         handler: search::geosearch,
         ..Command::BLANK
     },
@@ -136,7 +141,8 @@ pub const COMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Stores the members inside a circle, a box or a polygon.",
         group: Group::Geo,
-        complexity: "O(N+log(M)), N the members near the shape, M all",
+        complexity: "O(N+log(M)) where N is the number of members near the shape, M is the total \
+                     number of members",
         handler: search::geosearchstore,
         ..Command::BLANK
     },

@@ -28,7 +28,7 @@ const SUB: Command = Command {
 pub const COMMANDS: &[Command] = &[Command {
     name: "holdfast",
     arity: -2,
-    summary: "A container for what nodes of Holdfast say to each other, and for measurements.",
+    summary: "A container for Holdfast's internal and diagnostic commands.",
     group: Group::Cluster,
     complexity: "Depends on subcommand.",
     subcommands: SUBCOMMANDS,
@@ -38,7 +38,7 @@ pub const COMMANDS: &[Command] = &[Command {
 const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "takein",
-        summary: "Prepares this node for slots that another one hands over.",
+        summary: "Starts an import of slots from another node.",
         handler: take_in,
         ..SUB
     },
@@ -46,15 +46,15 @@ const SUBCOMMANDS: &[Command] = &[
         name: "feed",
         arity: 3,
         flags: SUB.flags.and(Flags::WRITE).and(Flags::DENYOOM).and(Flags::SKIP_SLOWLOG),
-        complexity: "O(N) where N is what came",
-        summary: "Takes some of the keys and changes of slots that come by this connection.",
+        complexity: "O(N) where N is the size of the received data",
+        summary: "Applies a batch of keys and writes to the slots imported on this connection.",
         handler: feed,
         ..SUB
     },
     Command {
         name: "take",
         arity: 3,
-        summary: "Makes this node the owner of the slots that came by this connection.",
+        summary: "Claims the slots imported on this connection.",
         handler: take,
         ..SUB
     },
@@ -62,7 +62,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "resume",
         arity: 3,
         complexity: "O(1)",
-        summary: "Lets slots whose connection broke come by this one, and tells how far they are.",
+        summary: "Resumes an interrupted import on this connection and returns its progress.",
         handler: resume,
         ..SUB
     },
@@ -70,7 +70,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "abandon",
         arity: 2,
         complexity: "O(1)",
-        summary: "Says that the slots which came by this connection will come by no other.",
+        summary: "Ends the import on this connection, so that it cannot be resumed.",
         handler: abandon,
         ..SUB
     },
@@ -94,7 +94,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "command-clock",
         arity: 3,
         flags: Flags::ADMIN.and(Flags::LOADING).and(Flags::STALE).and(Flags::NOSCRIPT),
-        summary: "Times commands by the clock, or by the processor time of their thread.",
+        summary: "Selects whether commands are timed by wall-clock time or by thread CPU time.",
         group: Group::Server,
         complexity: "O(1)",
         handler: command_clock,

@@ -35,8 +35,8 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::MAY_REPLICATE),
         keys: &[KeySpec::rest(1, 1, KeyUse::Refresh)],
         since: "2.8.9",
-        summary: "Estimates how many different elements were added to HyperLogLogs.",
-        complexity: "O(1) for one key whose estimate is kept, O(N) for N keys",
+        summary: "Estimates the number of distinct elements in HyperLogLogs.",
+        complexity: "O(1) for one key with a cached estimate, O(N) for N keys",
         handler: pfcount,
         ..HYPERLOGLOG
     },
@@ -46,7 +46,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::ADMIN),
         keys: &[KeySpec::one(2, KeyUse::Refresh)],
         since: "2.8.9",
-        summary: "Shows how a HyperLogLog is kept.",
+        summary: "Inspects the encoding of a HyperLogLog.",
         complexity: "N/A",
         handler: pfdebug,
         ..HYPERLOGLOG
@@ -67,7 +67,7 @@ pub const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::ADMIN,
         since: "2.8.9",
-        summary: "Tests HyperLogLogs: both forms agree, estimates are near.",
+        summary: "Runs the HyperLogLog self-test.",
         complexity: "N/A",
         handler: pfselftest,
         ..HYPERLOGLOG

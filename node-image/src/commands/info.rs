@@ -23,7 +23,7 @@ pub const COMMANDS: &[Command] = &[Command {
     flags: Flags::LOADING.and(Flags::STALE),
     extra_categories: Categories::DANGEROUS,
     since: "1.0.0",
-    summary: "Tells facts and counters of the server, by section.",
+    summary: "Returns server information and statistics, by section.",
     group: Group::Server,
     complexity: "O(1)",
     handler: info,

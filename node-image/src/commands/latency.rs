@@ -31,14 +31,14 @@ pub const COMMANDS: &[Command] = &[Command {
     name: "latency",
     arity: -2,
     since: "2.8.13",
-    summary: "A container for commands about what takes long.",
+    summary: "A container for latency monitoring commands.",
     complexity: "Depends on subcommand.",
     group: Group::Server,
     subcommands: &[
         Command {
             name: "doctor",
             arity: 2,
-            summary: "Says in words what has taken long.",
+            summary: "Returns a human-readable latency report.",
             complexity: "O(1)",
             handler: doctor,
             ..SUB
@@ -46,7 +46,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "graph",
             arity: 3,
-            summary: "Draws how long an event took.",
+            summary: "Returns an ASCII graph of an event's latency.",
             complexity: "O(1)",
             handler: graph,
             ..SUB
@@ -55,15 +55,15 @@ pub const COMMANDS: &[Command] = &[Command {
             name: "histogram",
             arity: -2,
             since: "7.0.0",
-            summary: "Shows how long the calls of commands took, as distributions.",
-            complexity: "O(N), N the commands that have run",
+            summary: "Returns latency histograms of commands.",
+            complexity: "O(N) where N is the number of commands that have run",
             handler: histogram,
             ..SUB
         },
         Command {
             name: "history",
             arity: 3,
-            summary: "Tells when an event took long.",
+            summary: "Returns the latency samples of an event.",
             complexity: "O(1)",
             handler: history,
             ..SUB
@@ -71,7 +71,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "latest",
             arity: 2,
-            summary: "Tells when each event last took long.",
+            summary: "Returns the latest latency sample of each event.",
             complexity: "O(1)",
             handler: latest,
             ..SUB
@@ -79,7 +79,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Command {
             name: "reset",
             arity: -2,
-            summary: "Forgets what events have taken long, all or some.",
+            summary: "Resets the latency samples of some or all events.",
             complexity: "O(1)",
             handler: reset,
             ..SUB
@@ -232,11 +232,11 @@ fn doctor(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     let core = &*ctx.core;
     let events = &core.latency.events;
     let text = if events.threshold().is_none() {
-        "Nothing is measured: set latency-monitor-threshold to a number of milliseconds, such as \
-         the longest that a client may wait.\n"
+        "Latency monitoring is disabled. Set latency-monitor-threshold to a number of \
+         milliseconds, such as the longest delay that your clients accept.\n"
             .to_owned()
     } else if events.seen().next().is_none() {
-        "Nothing has taken longer than latency-monitor-threshold.\n".to_owned()
+        "No event has exceeded latency-monitor-threshold.\n".to_owned()
     } else {
         let mut text = String::new();
         for (event, series) in events.seen() {
@@ -247,7 +247,9 @@ fn doctor(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
             let _ = writeln!(text, "- {advice}");
         }
         if core.config.int(Name::SlowlogLogSlowerThan) < 0 {
-            text.push_str("- The slow log is off; slowlog-log-slower-than turns it on.\n");
+            text.push_str(
+                "- The slow log is disabled; set slowlog-log-slower-than to enable it.\n",
+            );
         }
         text
     };
@@ -272,22 +274,20 @@ fn describe(text: &mut String, event: Event, series: &Series, now_s: i64) {
 /// What can be done about an event.
 fn advice(event: Event) -> Option<&'static str> {
     Some(match event {
-        Event::Command => {
-            "Commands were slow: SLOWLOG GET shows which ones, and with what arguments."
-        }
+        Event::Command => "Commands were slow: run SLOWLOG GET to see them and their arguments.",
         Event::FastCommand => {
-            "Commands that take constant time were slow: the processor or the memory was not to be \
-             had. Look at the limits of the container and at swapping."
+            "Constant-time commands were slow, so the process was short of CPU or memory. Check \
+             the container's limits and swapping."
         }
         Event::ExpireCycle => {
-            "Many keys expired at once: spread their times, or set active-expire-effort lower."
+            "Many keys expired at once: spread their expiry times, or lower active-expire-effort."
         }
         Event::EvictionCycle | Event::EvictionDel => {
-            "Making room took long: maxmemory is near; maxmemory-eviction-tenacity says how long \
-             it may take at once."
+            "Eviction was slow: memory use is near maxmemory. maxmemory-eviction-tenacity limits \
+             how long one eviction cycle takes."
         }
         Event::AofWrite | Event::AofFsync => {
-            "The disk was slow: look at what else uses it, or at appendfsync."
+            "The disk was slow: check its other users and the appendfsync setting."
         }
         Event::LazyFree | Event::SnapshotSlice => return None,
     })
@@ -297,15 +297,15 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     const LINES: &[&str] = &[
         "LATENCY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "DOCTOR",
-        "    Say in words what has taken long.",
+        "    Return a human-readable latency report.",
         "GRAPH <event>",
-        "    Draw how long <event> took.",
+        "    Return an ASCII graph of the latency of <event>.",
         "HISTORY <event>",
         "    Return pairs of time and milliseconds for <event>.",
         "LATEST",
         "    Return the latest sample of all events.",
         "RESET [<event> ...]",
-        "    Forget the samples of the events, of all events without a name.",
+        "    Reset the samples of the given events (default: all).",
         "HISTOGRAM [COMMAND ...]",
         "    Return a cumulative distribution of command latencies, for all commands that have",
         "    run, or for those that are named.",

@@ -22,31 +22,31 @@ pub const COMMANDS: &[Command] = &[Command {
     name: "memory",
     arity: -2,
     since: "4.0.0",
-    summary: "A container for commands about the memory in use.",
+    summary: "A container for memory diagnostics commands.",
     complexity: "Depends on subcommand.",
     subcommands: &[
         Command {
             name: "doctor",
-            summary: "Says in words what is odd about the memory in use.",
+            summary: "Returns a human-readable report of memory problems.",
             handler: doctor,
             ..SUB
         },
         Command {
             name: "malloc-stats",
-            summary: "Shows what the kernel and the node know about the process' memory.",
+            summary: "Returns the memory statistics of the kernel and the node.",
             handler: malloc_stats,
             ..SUB
         },
         Command {
             name: "purge",
-            summary: "Gives back memory that is held for later use.",
-            complexity: "O(N), N what was removed and is not freed yet",
+            summary: "Releases memory that is held for reuse.",
+            complexity: "O(N) where N is the amount of data awaiting lazy freeing",
             handler: purge,
             ..SUB
         },
         Command {
             name: "stats",
-            summary: "Shows what the memory in use is used for.",
+            summary: "Returns a breakdown of memory use.",
             handler: stats,
             ..SUB
         },
@@ -167,30 +167,30 @@ fn doctor(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 fn advice(figures: &Figures) -> String {
     let total = figures.total();
     if total < TELLING_BYTES_MIN {
-        return "There is too little in memory to say anything about it.".to_owned();
+        return "The dataset is too small for a memory diagnosis.".to_owned();
     }
     let mut words = Vec::new();
     if Figures::ratio(figures.peak, total) > ODD_RATIO {
         words.push(format!(
-            "{} bytes were in use once, and fewer are now; the process may keep memory of that \
-             time.",
+            "Peak memory use was {} bytes, well above the current use. The process may still hold \
+             some of that memory.",
             figures.peak
         ));
     }
     if Figures::ratio(figures.resident, total) > ODD_RATIO {
         words.push(format!(
-            "The process holds {} bytes, much more than the {total} that are counted: memory is \
-             fragmented, which `activedefrag yes` mends, or was used by something that has ended.",
+            "The process holds {} bytes, much more than the {total} in use. Memory is fragmented \
+             (set `activedefrag yes`), or was used by an operation that has finished.",
             figures.resident
         ));
     }
     if figures.largest_client > ODD_CLIENT_BYTES {
         words.push(format!(
-            "A client's buffers hold {} bytes; CLIENT LIST shows which.",
+            "A client's buffers hold {} bytes; run CLIENT LIST to find it.",
             figures.largest_client
         ));
     }
-    if words.is_empty() { "Nothing about the memory is odd.".to_owned() } else { words.join("\n") }
+    if words.is_empty() { "No memory issues were found.".to_owned() } else { words.join("\n") }
 }
 
 /// `MEMORY PURGE`: what was removed is freed at once instead of in steps, and buffers of clients
@@ -210,8 +210,8 @@ fn purge(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 fn malloc_stats(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     let counted = Usage::of(ctx.core).total();
     let mut text = format!(
-        "The allocator is mimalloc, which is not asked for its own statistics.\n\
-         counted by the node: {counted} bytes\n"
+        "The allocator is mimalloc; its internal statistics are not collected.\ncounted by the \
+         node: {counted} bytes\n"
     );
     for word in ["Rss:", "Pss:", "Private_Dirty:", "Anonymous:", "AnonHugePages:", "Swap:"] {
         let bytes = kernel_bytes("/proc/self/smaps_rollup", word);
@@ -249,13 +249,13 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     const LINES: &[&str] = &[
         "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "DOCTOR",
-        "    Say in words what is odd about the memory in use.",
+        "    Return a human-readable report of memory problems.",
         "MALLOC-STATS",
-        "    Show what the kernel and the node know about the process' memory.",
+        "    Return the memory statistics of the kernel and the node.",
         "PURGE",
-        "    Free at once what is freed in steps, and give back empty buffers.",
+        "    Finish lazy freeing now, and release empty buffers.",
         "STATS",
-        "    Show what the memory in use is used for.",
+        "    Return a breakdown of memory use.",
         "USAGE <key> [SAMPLES <count>]",
         "    Return memory in bytes used by <key> and its value.",
         "HELP",
@@ -278,10 +278,10 @@ mod tests {
             keys: 1,
             largest_client: 0,
         };
-        assert_eq!(advice(&healthy), "Nothing about the memory is odd.");
+        assert_eq!(advice(&healthy), "No memory issues were found.");
         let shrunk = Figures { peak: 900 << 20, resident: 800 << 20, ..healthy };
         assert_eq!(advice(&shrunk).lines().count(), 2);
         let tiny = Figures { usage: usage(1), resident: 9 << 30, ..shrunk };
-        assert!(advice(&tiny).contains("too little"));
+        assert!(advice(&tiny).contains("too small"));
     }
 }

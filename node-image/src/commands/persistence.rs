@@ -14,7 +14,7 @@ pub const COMMANDS: &[Command] = &[
         name: "save",
         arity: 1,
         flags: SAVING.and(Flags::NO_MULTI),
-        summary: "Saves a snapshot and waits for it.",
+        summary: "Saves an RDB snapshot synchronously.",
         complexity: "O(N) where N is the total number of keys in all databases",
         handler: save_command,
         ..SERVER
@@ -23,7 +23,7 @@ pub const COMMANDS: &[Command] = &[
         name: "bgsave",
         arity: -1,
         flags: SAVING,
-        summary: "Begins to save a snapshot.",
+        summary: "Saves an RDB snapshot in the background.",
         handler: bgsave,
         ..SERVER
     },
@@ -32,7 +32,7 @@ pub const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::LOADING.and(Flags::STALE).and(Flags::FAST),
         extra_categories: Categories::ADMIN.and(Categories::DANGEROUS),
-        summary: "Tells when a snapshot was last saved, in Unix seconds.",
+        summary: "Returns the Unix time of the last successful save.",
         handler: lastsave,
         ..SERVER
     },
@@ -40,7 +40,7 @@ pub const COMMANDS: &[Command] = &[
         name: "bgrewriteaof",
         arity: 1,
         flags: SAVING,
-        summary: "Begins to rewrite the append-only file.",
+        summary: "Rewrites the append-only file in the background.",
         handler: bgrewriteaof,
         ..SERVER
     },

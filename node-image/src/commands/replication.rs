@@ -31,7 +31,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -3,
         flags: SYNC,
         since: "2.8.0",
-        summary: "Asks for the stream of writes from an offset on.",
+        summary: "Requests the replication stream from an offset.",
         handler: psync,
         ..SERVER
     },
@@ -39,7 +39,7 @@ pub const COMMANDS: &[Command] = &[
         name: "sync",
         arity: 1,
         flags: SYNC,
-        summary: "Asks for a snapshot and the stream of writes behind it.",
+        summary: "Requests a snapshot followed by the replication stream.",
         handler: sync,
         ..SERVER
     },
@@ -52,7 +52,7 @@ pub const COMMANDS: &[Command] = &[
             .and(Flags::STALE)
             .and(Flags::ALLOW_BUSY),
         since: "3.0.0",
-        summary: "Tells facts about a replica to its primary.",
+        summary: "Configures the replication link between a replica and its primary.",
         handler: replconf,
         ..SERVER
     },
@@ -64,7 +64,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE).and(Flags::FAST),
         extra_categories: Categories::ADMIN.and(Categories::DANGEROUS),
         since: "2.8.12",
-        summary: "Tells whether this is a primary or a replica, and of whom.",
+        summary: "Returns the replication role of this node.",
         handler: role,
         ..SERVER
     },
@@ -73,7 +73,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -1,
         flags: Flags::ADMIN.and(Flags::NOSCRIPT).and(Flags::STALE),
         since: "6.2.0",
-        summary: "Makes a replica the primary, and this primary its replica, without a lost write.",
+        summary: "Switches roles with a replica without losing writes.",
         handler: failover_command,
         ..SERVER
     },

@@ -20,7 +20,7 @@ pub(super) const CALL: Command = Command {
     keys: &[KeySpec::counted(2, KeyUse::ReadWrite)],
     since: "2.6.0",
     group: Group::Scripting,
-    complexity: "That of the script",
+    complexity: "Depends on the script",
     ..Command::BLANK
 };
 
@@ -42,22 +42,22 @@ const SUB: Command = Command {
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
-    Command { name: "eval", summary: "Runs a script in Lua.", handler: eval, ..CALL },
+    Command { name: "eval", summary: "Runs a Lua script.", handler: eval, ..CALL },
     Command {
         name: "eval_ro",
-        summary: "Runs a script that changes nothing.",
+        summary: "Runs a read-only Lua script.",
         handler: eval_ro,
         ..CALL_READ_ONLY
     },
     Command {
         name: "evalsha",
-        summary: "Runs a script that the node knows, by its digest.",
+        summary: "Runs a cached script by its SHA1 digest.",
         handler: evalsha,
         ..CALL
     },
     Command {
         name: "evalsha_ro",
-        summary: "Runs a known script that changes nothing, by its digest.",
+        summary: "Runs a cached read-only script by its SHA1 digest.",
         handler: evalsha_ro,
         ..CALL_READ_ONLY
     },
@@ -65,7 +65,7 @@ pub const COMMANDS: &[Command] = &[
         name: "script",
         arity: -2,
         since: "2.6.0",
-        summary: "A container for commands about the scripts that the node knows.",
+        summary: "A container for script cache commands.",
         group: Group::Scripting,
         complexity: "Depends on subcommand.",
         subcommands: SUBCOMMANDS,
@@ -78,23 +78,23 @@ const SUBCOMMANDS: &[Command] = &[
         name: "debug",
         arity: 3,
         since: "3.2.0",
-        summary: "Has this client's next script run step by step.",
+        summary: "Sets the debug mode for this connection's next script.",
         handler: debug,
         ..SUB
     },
     Command {
         name: "exists",
         arity: -3,
-        summary: "Tells which of some scripts the node knows.",
-        complexity: "O(N), N the digests asked for",
+        summary: "Checks whether scripts are in the cache.",
+        complexity: "O(N) where N is the number of digests requested",
         handler: exists,
         ..SUB
     },
     Command {
         name: "flush",
         arity: -2,
-        summary: "Forgets all scripts.",
-        complexity: "O(N), N the known scripts",
+        summary: "Empties the script cache.",
+        complexity: "O(N) where N is the number of cached scripts",
         handler: flush,
         ..SUB
     },
@@ -111,7 +111,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "kill",
         arity: 2,
         flags: Flags::NOSCRIPT.and(Flags::ALLOW_BUSY),
-        summary: "Stops the script that runs, unless it has written.",
+        summary: "Kills the running script, unless it has written data.",
         handler: kill,
         ..SUB
     },
@@ -119,8 +119,8 @@ const SUBCOMMANDS: &[Command] = &[
         name: "load",
         arity: 3,
         flags: Flags::NOSCRIPT.and(Flags::STALE),
-        summary: "Makes a script known without running it, and gives its digest.",
-        complexity: "O(N), N the bytes of the script",
+        summary: "Adds a script to the cache and returns its SHA1 digest.",
+        complexity: "O(N) where N is the number of bytes of the script",
         handler: load,
         ..SUB
     },
@@ -129,7 +129,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::NOSCRIPT.and(Flags::STALE),
         since: "8.0.0",
-        summary: "Gives the text of a known script.",
+        summary: "Returns the source of a cached script.",
         handler: show,
         ..SUB
     },
@@ -138,17 +138,17 @@ const SUBCOMMANDS: &[Command] = &[
 const HELP: &[&str] = &[
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "DEBUG (YES|SYNC|NO)",
-    "    Run the next script step by step (SYNC). YES needs a fork, and is refused.",
+    "    Debug the next script (SYNC). YES requires a fork and is not supported.",
     "EXISTS <sha1> [<sha1> ...]",
-    "    Tell for each digest whether its script is known.",
+    "    Return whether each SHA1 digest is in the script cache.",
     "FLUSH [ASYNC|SYNC]",
-    "    Forget all scripts.",
+    "    Empty the script cache.",
     "KILL",
-    "    End the script that runs, unless it has written.",
+    "    Kill the running script, unless it has written data.",
     "LOAD <script>",
-    "    Remember a script without running it, and give its digest.",
+    "    Add a script to the cache without running it, and return its SHA1 digest.",
     "SHOW <sha1>",
-    "    Show the text of a script.",
+    "    Return the source of a cached script.",
     "HELP",
     "    Print this help.",
 ];
@@ -257,8 +257,8 @@ fn debug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         Some(b"sync") => true,
         Some(b"yes") => {
             return Err(CommandError::new(
-                "ERR This server does not fork, so that what a debugged script writes would stay: \
-                 use SCRIPT DEBUG SYNC (redis-cli --ldb-sync-mode)",
+                "ERR This server does not fork, so a debugged script's writes cannot be rolled \
+                 back; use SCRIPT DEBUG SYNC (redis-cli --ldb-sync-mode)",
             ));
         }
         _ => return Err(CommandError::new("ERR Use SCRIPT DEBUG YES/SYNC/NO")),

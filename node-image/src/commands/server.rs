@@ -57,7 +57,7 @@ pub const COMMANDS: &[Command] = &[
         arity: 1,
         flags: ADMIN.and(Flags::NOSCRIPT),
         since: "1.0.0",
-        summary: "Shows every command that the server runs.",
+        summary: "Streams every command that the server runs.",
         handler: monitor,
         ..SERVER
     },
@@ -66,7 +66,7 @@ pub const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::LOADING.and(Flags::STALE).and(Flags::FAST),
         since: "2.6.0",
-        summary: "Tells the time in Unix seconds and microseconds.",
+        summary: "Returns the time in Unix seconds and microseconds.",
         handler: time,
         ..SERVER
     },
@@ -75,7 +75,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -1,
         flags: ADMIN.and(Flags::NOSCRIPT).and(Flags::NO_MULTI).and(Flags::ALLOW_BUSY),
         since: "1.0.0",
-        summary: "Saves what is to be saved and ends the server.",
+        summary: "Persists the data as configured and stops the server.",
         complexity: "O(N) when saving, where N is the total number of keys in all databases",
         handler: shutdown,
         ..SERVER
@@ -93,7 +93,7 @@ pub const COMMANDS: &[Command] = &[
         name: "slowlog",
         arity: -2,
         since: "2.2.12",
-        summary: "Looks at commands that took long.",
+        summary: "A container for slow log commands.",
         complexity: "Depends on subcommand.",
         subcommands: SLOWLOG,
         ..SERVER
@@ -102,7 +102,7 @@ pub const COMMANDS: &[Command] = &[
         name: "module",
         arity: -2,
         since: "4.0.0",
-        summary: "There are no modules here; see LIST.",
+        summary: "A container for module commands. Modules are not supported.",
         complexity: "Depends on subcommand.",
         subcommands: &[Command {
             name: "list",
@@ -110,7 +110,7 @@ pub const COMMANDS: &[Command] = &[
             arity: 2,
             flags: Flags::ADMIN.and(Flags::NOSCRIPT),
             since: "4.0.0",
-            summary: "Lists the modules: none.",
+            summary: "Lists the loaded modules; always empty.",
             complexity: "O(N) where N is the number of loaded modules.",
             handler: module_list,
             ..SERVER
@@ -131,7 +131,7 @@ const SLOWLOG: &[Command] = &[
     Command {
         name: "get",
         arity: -2,
-        summary: "Lists commands that took long, the latest first.",
+        summary: "Returns the entries of the slow log, newest first.",
         complexity: "O(N) where N is the number of entries returned",
         handler: slowlog_get,
         ..SLOW

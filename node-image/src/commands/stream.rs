@@ -51,7 +51,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -4,
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
-        summary: "Says that entries were dealt with.",
+        summary: "Acknowledges pending entries.",
         complexity: "O(1) for each entry",
         handler: groups::xack,
         ..STREAM
@@ -62,7 +62,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
         summary: "Appends an entry to a stream, and may trim it.",
-        complexity: "O(1), and O(N) with trimming, N the entries removed",
+        complexity: "O(1), and O(N) with trimming where N is the number of entries removed",
         handler: add::xadd,
         ..STREAM
     },
@@ -72,7 +72,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Delete)],
         since: "6.2.0",
-        summary: "Gives entries that have been pending for long to another consumer.",
+        summary: "Transfers idle pending entries to another consumer.",
         complexity: "O(1) for a small count",
         handler: claim::xautoclaim,
         ..STREAM
@@ -82,8 +82,8 @@ pub const COMMANDS: &[Command] = &[
         arity: -6,
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Update)],
-        summary: "Gives pending entries to another consumer.",
-        complexity: "O(log N) for each entry, N the pending ones",
+        summary: "Transfers pending entries to another consumer.",
+        complexity: "O(log N) for each entry where N is the number of pending entries",
         handler: claim::xclaim,
         ..STREAM
     },
@@ -100,7 +100,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "xgroup",
         arity: -2,
-        summary: "A container for commands about groups of consumers.",
+        summary: "A container for consumer group commands.",
         subcommands: &[
             Command {
                 name: "create",
@@ -134,7 +134,7 @@ pub const COMMANDS: &[Command] = &[
                 flags: Flags::WRITE,
                 keys: &[KeySpec::one(2, KeyUse::Delete)],
                 summary: "Removes a group.",
-                complexity: "O(N), N the pending entries",
+                complexity: "O(N) where N is the number of pending entries",
                 handler: groups::destroy,
                 ..XGROUP
             },
@@ -144,7 +144,7 @@ pub const COMMANDS: &[Command] = &[
                 arity: -5,
                 flags: Flags::WRITE,
                 keys: &[KeySpec::one(2, KeyUse::Update)],
-                summary: "Sets the last id that a group has read.",
+                summary: "Sets the last delivered ID of a group.",
                 handler: groups::set_id,
                 ..XGROUP
             },
@@ -154,7 +154,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "xinfo",
         arity: -2,
-        summary: "A container for commands that look into streams.",
+        summary: "A container for stream introspection commands.",
         subcommands: &[
             Command {
                 name: "consumers",
@@ -174,7 +174,7 @@ pub const COMMANDS: &[Command] = &[
             Command {
                 name: "stream",
                 arity: -3,
-                summary: "Tells about a stream.",
+                summary: "Returns information about a stream.",
                 handler: inspect::stream,
                 ..XINFO
             },
@@ -195,8 +195,8 @@ pub const COMMANDS: &[Command] = &[
         arity: -3,
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
-        summary: "Lists entries that were given to consumers and not acknowledged.",
-        complexity: "O(N), N the entries listed",
+        summary: "Lists entries that were delivered but not acknowledged.",
+        complexity: "O(N) where N is the number of entries listed",
         handler: pending::xpending,
         ..STREAM
     },
@@ -206,7 +206,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         summary: "Lists the entries between two ids.",
-        complexity: "O(N), N the entries listed",
+        complexity: "O(N) where N is the number of entries listed",
         handler: range::xrange,
         ..STREAM
     },
@@ -215,7 +215,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -4,
         flags: Flags::READONLY.and(Flags::BLOCKING).and(Flags::MOVABLEKEYS),
         keys: &[streams(1)],
-        summary: "Lists the entries above an id of each stream, and may wait for one.",
+        summary: "Reads the entries after an ID from each stream, optionally blocking.",
         handler: read::xread,
         ..STREAM
     },
@@ -224,8 +224,8 @@ pub const COMMANDS: &[Command] = &[
         arity: -7,
         flags: Flags::WRITE.and(Flags::BLOCKING).and(Flags::MOVABLEKEYS),
         keys: &[streams(4)],
-        summary: "Gives entries to a consumer of a group, and may wait for one.",
-        complexity: "O(M), M the entries given, for each stream",
+        summary: "Reads entries as a consumer of a group, optionally blocking.",
+        complexity: "O(M) where M is the number of entries returned, for each stream",
         handler: read::xreadgroup,
         ..STREAM
     },
@@ -235,7 +235,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         summary: "Lists the entries between two ids, the last one first.",
-        complexity: "O(N), N the entries listed",
+        complexity: "O(N) where N is the number of entries listed",
         handler: range::xrevrange,
         ..STREAM
     },
@@ -254,7 +254,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE,
         keys: &[KeySpec::one(1, KeyUse::Delete)],
         summary: "Removes the oldest entries.",
-        complexity: "O(N), N the entries removed",
+        complexity: "O(N) where N is the number of entries removed",
         handler: add::xtrim,
         ..STREAM
     },

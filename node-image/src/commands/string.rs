@@ -16,7 +16,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Insert)],
         since: "2.0.0",
-        summary: "Adds bytes to the end of a string.",
+        summary: "Appends to a string.",
         group: Group::String,
         handler: modify::append,
         ..Command::BLANK
@@ -27,7 +27,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "1.0.0",
-        summary: "Takes one from a number.",
+        summary: "Decrements an integer by one.",
         group: Group::String,
         handler: modify::decr,
         ..Command::BLANK
@@ -38,7 +38,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "1.0.0",
-        summary: "Takes an amount from a number.",
+        summary: "Decrements an integer by an amount.",
         group: Group::String,
         handler: modify::decrby,
         ..Command::BLANK
@@ -49,7 +49,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Remove)],
         since: "9.0.0",
-        summary: "Deletes a key that has this string.",
+        summary: "Deletes a key if its value equals a string.",
         group: Group::String,
         handler: conditional::delifeq,
         ..Command::BLANK
@@ -60,7 +60,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "1.0.0",
-        summary: "Gives the string of a key.",
+        summary: "Returns the string of a key.",
         group: Group::String,
         handler: basic::get,
         ..Command::BLANK
@@ -71,7 +71,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::Take)],
         since: "6.2.0",
-        summary: "Gives the string of a key and deletes the key.",
+        summary: "Returns the string of a key and deletes the key.",
         group: Group::String,
         handler: basic::getdel,
         ..Command::BLANK
@@ -82,7 +82,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "6.2.0",
-        summary: "Gives the string of a key and sets or clears its expiry.",
+        summary: "Returns the string of a key and sets or clears its expiry.",
         group: Group::String,
         handler: basic::getex,
         ..Command::BLANK
@@ -93,9 +93,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "2.4.0",
-        summary: "Gives a part of a string.",
+        summary: "Returns a substring.",
         group: Group::String,
-        complexity: "O(N), N the length of the part",
+        complexity: "O(N) where N is the length of the part",
         handler: modify::getrange,
         ..Command::BLANK
     },
@@ -105,7 +105,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "1.0.0",
-        summary: "Sets a string and gives the one before.",
+        summary: "Sets a string and returns the previous value.",
         group: Group::String,
         handler: basic::getset,
         ..Command::BLANK
@@ -116,7 +116,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "1.0.0",
-        summary: "Adds one to a number.",
+        summary: "Increments an integer by one.",
         group: Group::String,
         handler: modify::incr,
         ..Command::BLANK
@@ -127,7 +127,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "1.0.0",
-        summary: "Adds an amount to a number.",
+        summary: "Increments an integer by an amount.",
         group: Group::String,
         handler: modify::incrby,
         ..Command::BLANK
@@ -138,7 +138,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
         since: "2.6.0",
-        summary: "Adds a number with a fraction to one.",
+        summary: "Increments a number by a floating-point amount.",
         group: Group::String,
         handler: modify::incrbyfloat,
         ..Command::BLANK
@@ -149,9 +149,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::range(1, 1, 1, KeyUse::Read)],
         since: "7.0.0",
-        summary: "Finds the longest sequence that two strings have in common.",
+        summary: "Finds the longest common subsequence of two strings.",
         group: Group::String,
-        complexity: "O(N*M), N and M the lengths of the strings",
+        complexity: "O(N*M) where N and M are the lengths of the strings",
         handler: lcs::lcs,
         ..Command::BLANK
     },
@@ -161,9 +161,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::rest(1, 1, KeyUse::Read)],
         since: "1.0.0",
-        summary: "Gives the strings of several keys.",
+        summary: "Returns the strings of several keys.",
         group: Group::String,
-        complexity: "O(N), N the number of keys",
+        complexity: "O(N) where N is the number of keys",
         handler: basic::mget,
         ..Command::BLANK
     },
@@ -175,7 +175,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.1",
         summary: "Sets several keys.",
         group: Group::String,
-        complexity: "O(N), N the number of keys",
+        complexity: "O(N) where N is the number of keys",
         handler: basic::mset,
         ..Command::BLANK
     },
@@ -185,9 +185,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::MOVABLEKEYS),
         keys: &[KeySpec::counted_pairs(1, KeyUse::Overwrite)],
         since: "9.1.0",
-        summary: "Sets several strings together with when they expire.",
+        summary: "Sets several strings and their expiry.",
         group: Group::String,
-        complexity: "O(N), N the keys",
+        complexity: "O(N) where N is the number of keys",
         handler: conditional::msetex,
         ..Command::BLANK
     },
@@ -199,7 +199,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.1",
         summary: "Sets several keys if none of them exists.",
         group: Group::String,
-        complexity: "O(N), N the number of keys",
+        complexity: "O(N) where N is the number of keys",
         handler: basic::msetnx,
         ..Command::BLANK
     },
@@ -209,7 +209,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM),
         keys: &[KeySpec::one(1, KeyUse::Overwrite)],
         since: "2.6.0",
-        summary: "Sets a string that expires after some milliseconds.",
+        summary: "Sets a string with a time to live in milliseconds.",
         group: Group::String,
         handler: basic::psetex,
         ..Command::BLANK
@@ -221,7 +221,7 @@ pub const COMMANDS: &[Command] = &[
         keys: &[KeySpec::one(1, KeyUse::AsAsked)],
         find_keys: Some(basic::set_keys),
         since: "1.0.0",
-        summary: "Sets a string, with conditions and an expiry where wished.",
+        summary: "Sets a string, optionally with a condition and an expiry.",
         group: Group::String,
         handler: basic::set,
         ..Command::BLANK
@@ -232,7 +232,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::WRITE.and(Flags::DENYOOM),
         keys: &[KeySpec::one(1, KeyUse::Overwrite)],
         since: "2.0.0",
-        summary: "Sets a string that expires after some seconds.",
+        summary: "Sets a string with a time to live in seconds.",
         group: Group::String,
         handler: basic::setex,
         ..Command::BLANK
@@ -256,7 +256,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.2.0",
         summary: "Overwrites a part of a string.",
         group: Group::String,
-        complexity: "O(N), N the length of the value",
+        complexity: "O(N) where N is the length of the value",
         handler: modify::setrange,
         ..Command::BLANK
     },
@@ -266,7 +266,7 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY.and(Flags::FAST),
         keys: &[KeySpec::one(1, KeyUse::ReadMeta)],
         since: "2.2.0",
-        summary: "Tells the length of a string.",
+        summary: "Returns the length of a string.",
         group: Group::String,
         handler: basic::strlen,
         ..Command::BLANK
@@ -277,9 +277,9 @@ pub const COMMANDS: &[Command] = &[
         flags: Flags::READONLY,
         keys: &[KeySpec::one(1, KeyUse::Read)],
         since: "1.0.0",
-        summary: "Gives a part of a string; an older name of GETRANGE.",
+        summary: "Returns a substring; the old name of GETRANGE.",
         group: Group::String,
-        complexity: "O(N), N the length of the part",
+        complexity: "O(N) where N is the length of the part",
         handler: modify::getrange,
         ..Command::BLANK
     },

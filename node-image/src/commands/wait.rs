@@ -59,7 +59,9 @@ fn wait_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandErr
 /// `HOLDFAST WAIT-REPLICA timeout`: like `WAIT 1 timeout`, for the members of this shard.
 pub(super) fn wait_member(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     if ctx.core.replication.is_replica() {
-        return Err(CommandError::new("ERR this node is a replica: ask its primary"));
+        return Err(CommandError::new(
+            "ERR this node is a replica; send the command to its primary",
+        ));
     }
     begin(ctx, WaitTarget::Member, timeout_ms(args.get(2))?)
 }

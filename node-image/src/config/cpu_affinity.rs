@@ -21,7 +21,7 @@ pub fn bind(config: &Config, directive: Name) {
         processors.set(number);
     }
     if let Err(error) = sched_setaffinity(None, &processors) {
-        tracing::warn!("Failed to bind a thread to the processors {list}: {error}.");
+        tracing::warn!("Failed to pin a thread to CPUs {list}: {error}.");
     }
 }
 
@@ -30,8 +30,8 @@ pub fn warn_of_threads(config: &Config) {
     let threads = config.int(Name::IoThreads);
     if threads > 1 {
         tracing::warn!(
-            "io-threads {threads} has no effect: one thread reads, runs and answers all commands. \
-             More shards use more processors."
+            "io-threads {threads} has no effect: one thread handles all commands and their I/O. \
+             Add shards to use more CPUs."
         );
     }
 }

@@ -46,7 +46,7 @@ pub enum FileError {
     #[error("The server is running without a config file")]
     NoFile,
     /// It cannot be read, so that its comments and its other lines would be lost.
-    #[error("failed to read {path}, which stays as it is: {source}")]
+    #[error("failed to read {path}, so it was not rewritten: {source}")]
     Read {
         /// The file.
         path: PathBuf,
@@ -188,7 +188,7 @@ impl Reader<'_> {
         if name.eq_ignore_ascii_case("include") {
             let [path] = values else { return Err("wrong number of arguments".into()) };
             if depth >= INCLUDES_MAX {
-                return Err("files include each other too deeply".into());
+                return Err("include files are nested too deeply".into());
             }
             return self.include(path, depth + 1);
         }
@@ -265,8 +265,16 @@ impl Reader<'_> {
 /// file can take it back on the command line.
 fn refuse_what_is_not_done(config: &Config) -> Result<(), ConfigError> {
     let refused = [
-        (Name::Daemonize, "daemonize yes", "the node runs in the foreground only"),
-        (Name::SyslogEnabled, "syslog-enabled yes", "the node logs to standard output or a file"),
+        (
+            Name::Daemonize,
+            "daemonize yes",
+            "not supported: the node runs only in the foreground; remove the directive",
+        ),
+        (
+            Name::SyslogEnabled,
+            "syslog-enabled yes",
+            "not supported: the node logs to standard output or to `logfile`; remove the directive",
+        ),
     ];
     match refused.into_iter().find(|(name, ..)| config.yes(*name)) {
         None => Ok(()),

@@ -384,7 +384,7 @@ pub fn processor_numbers(list: &str) -> Result<Vec<usize>, String> {
         Some((first..=last).step_by(step))
     };
     let parts: Option<Vec<_>> = list.split(',').map(part).collect();
-    let parts = parts.ok_or("argument must be a list of processors, such as 0-7:2,9")?;
+    let parts = parts.ok_or("argument must be a list of CPUs, such as 0-7:2,9")?;
     Ok(parts.into_iter().flatten().collect())
 }
 
@@ -393,7 +393,7 @@ pub(super) fn tls_protocols(words: &[&str], _: &str) -> Result<String, String> {
     let versions: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();
     for version in &versions {
         if !["tlsv1.2", "tlsv1.3"].contains(&version.to_ascii_lowercase().as_str()) {
-            return Err(format!("'{version}' is not spoken here: choose TLSv1.2, TLSv1.3 or both"));
+            return Err(format!("'{version}' is not supported: choose TLSv1.2, TLSv1.3 or both"));
         }
     }
     Ok(versions.join(" "))
@@ -408,8 +408,8 @@ fn unset(words: &[&str], why: &str) -> Result<String, String> {
 pub(super) fn unset_ciphers(words: &[&str], _: &str) -> Result<String, String> {
     unset(
         words,
-        "cannot be chosen: AES-GCM and ChaCha20-Poly1305 with forward secrecy are the only suites; \
-         remove the directive",
+        "cannot be configured: only AES-GCM and ChaCha20-Poly1305 with forward secrecy are \
+         supported; remove the directive",
     )
 }
 
@@ -417,19 +417,19 @@ pub(super) fn unset_ciphers(words: &[&str], _: &str) -> Result<String, String> {
 pub(super) fn no_socket_mark(words: &[&str], _: &str) -> Result<String, String> {
     match words {
         ["0"] => Ok("0".to_owned()),
-        _ => Err("must be 0: sockets are not marked here".into()),
+        _ => Err("must be 0: socket marks are not supported".into()),
     }
 }
 
 /// `tls-dh-params-file`: there is no finite-field Diffie-Hellman.
 pub(super) fn unset_dh_params(words: &[&str], _: &str) -> Result<String, String> {
-    unset(words, "has no counterpart: keys are agreed on elliptic curves; remove the directive")
+    unset(words, "is not supported: key exchange always uses elliptic curves; remove the directive")
 }
 
 /// `tls-key-file-pass`: encrypted private keys cannot be read.
 pub(super) fn unset_key_password(words: &[&str], _: &str) -> Result<String, String> {
     unset(
         words,
-        "is not supported: give a private key without a password, readable by its user only",
+        "is not supported: provide a private key without a password, readable only by its owner",
     )
 }

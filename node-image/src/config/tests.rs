@@ -1,5 +1,7 @@
 //! Promises of the configuration.
 
+mod reference;
+
 use super::*;
 
 fn config(args: &[&str]) -> Result<Config, file::ConfigError> {
@@ -98,7 +100,7 @@ fn a_file_for_another_system_is_taken_and_the_command_line_takes_back_what_is_no
     std::fs::write(&path, lines).unwrap();
     let path = path.to_str().unwrap();
     let error = config(&[path]).unwrap_err().to_string();
-    assert!(error.contains("in the foreground only"), "{error}");
+    assert!(error.contains("only in the foreground"), "{error}");
     let config = config(&[path, "--daemonize", "no"]).unwrap();
     assert_eq!(config.renamed.meaning(b"flushall"), renamed::Meaning::Nothing);
 }

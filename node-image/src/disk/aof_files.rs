@@ -75,7 +75,7 @@ impl AofNames {
 #[derive(Debug, Error)]
 pub enum AofError {
     /// The disk refused.
-    #[error("failed to use {path}: {error}")]
+    #[error("failed to access {path}: {error}")]
     Io {
         /// The file.
         path: PathBuf,
@@ -105,13 +105,13 @@ pub enum AofError {
         error: io::Error,
     },
     /// A rewrite was asked of a set that no manifest names yet.
-    #[error("the append only file has no base yet")]
+    #[error("the append only file has no base file yet")]
     WithoutBase,
     /// A rewrite was asked of no set.
-    #[error("the append only file is off")]
+    #[error("the append only file is disabled")]
     Off,
     /// The set lacks bytes that the disk does not take.
-    #[error("the disk refuses writes")]
+    #[error("the disk is rejecting writes")]
     Refused,
 }
 
@@ -216,7 +216,7 @@ fn adopt(names: &AofNames) -> Result<Option<Manifest>, AofError> {
     let manifest = Manifest { base: Some(base), ..Manifest::default() };
     at(&names.manifest(), durable::replace(&names.manifest(), manifest.text().as_bytes()))?;
     move_single(names, &manifest)?;
-    tracing::info!("The append only file begins with {}", source.display());
+    tracing::info!("The append only file starts with {}", source.display());
     Ok(Some(manifest))
 }
 
@@ -449,7 +449,7 @@ impl AofSet {
         self.delete(history);
         match self.write_manifest() {
             Err(error) if !error.is_final() => {
-                tracing::warn!("The manifest still names files that are gone: {error}");
+                tracing::warn!("The AOF manifest still lists deleted files: {error}");
                 Ok(())
             }
             result => result,

@@ -120,7 +120,12 @@ impl Encoder {
         let name = format!("snapshot-{run}");
         std::thread::Builder::new().name(name).spawn(move || {
             cpu_affinity::bind(&pace.0.config.load(), processors);
-            let mut end = End { run, target, core, result: Some(Err("the encoder died".into())) };
+            let mut end = End {
+                run,
+                target,
+                core,
+                result: Some(Err("the snapshot encoder thread exited unexpectedly".into())),
+            };
             let result = Sink::open(run, &end.target, &end.core, has_leave)
                 .and_then(|sink| encode(sink, &head, &receiver, &pace));
             end.result = result.map_err(|error| error.to_string()).transpose();

@@ -65,7 +65,7 @@ impl Journal {
         self.file.sync_data()?;
         if self.file.metadata()?.nlink() == 0 {
             // What has no name is found by no start.
-            return Err(io::Error::new(io::ErrorKind::NotFound, "somebody removed the journal"));
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the journal file was deleted"));
         }
         self.second = !self.second;
         Ok(())

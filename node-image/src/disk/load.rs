@@ -454,7 +454,7 @@ impl Open {
             return Err(LoadError::Truncated { path: self.path.clone(), offset: whole });
         }
         tracing::warn!(
-            "{} ends inside a command: it is cut at offset {whole}",
+            "{} ends inside a command: truncating it at offset {whole}",
             self.path.display()
         );
         chain.on_torn();

@@ -17,8 +17,8 @@ pub use crate::compat::disk_lock::*;
 /// Another process has the lock.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "failed to start over the data directory {directory}: another process runs as the node of its \
-     {nodes_conf}; end that one first, or give this one a `dir` of its own"
+    "the data directory {directory} is in use: another process holds the lock on {nodes_conf}; \
+     stop that process, or give this one its own `dir`"
 )]
 pub struct LockError {
     directory: String,
@@ -49,8 +49,8 @@ pub fn take(config: &Config) -> Result<Option<File>, LockError> {
         }),
         Err(TryLockError::Error(error)) => {
             tracing::warn!(
-                "Failed to lock {}: {error}. A second process over this directory would not be \
-                 noticed.",
+                "Failed to lock {}: {error}. A second process using this directory would not be \
+                 detected.",
                 path.display()
             );
             Ok(None)

@@ -77,7 +77,7 @@ fn send(
         }
         rests = if is_idle { rests + 1 } else { 0 };
         if rests > RESTS_MAX {
-            return Err("nothing follows there".to_owned());
+            return Err("no data follows that offset".to_owned());
         }
         if is_idle {
             std::thread::sleep(REST);
@@ -120,7 +120,8 @@ impl Tail {
                     if line.end <= self.at {
                         continue;
                     }
-                    let known = self.at.checked_sub(begin).ok_or("the file begins later")?;
+                    let known =
+                        self.at.checked_sub(begin).ok_or("the file starts after that offset")?;
                     out.extend_from_slice(log.get(known as usize..).unwrap_or_default());
                     self.at = line.end;
                     return Ok(true);

@@ -208,7 +208,9 @@ impl Writer {
         if let Some(created) = self.creating.take_if(|creating| creating.is_finished()) {
             match join(created) {
                 Ok(journal) => self.journal = Some(journal),
-                Err(error) => tracing::warn!("Failed to make the journal of nodes.conf: {error}."),
+                Err(error) => {
+                    tracing::warn!("Failed to create the journal of nodes.conf: {error}.")
+                }
             }
         }
     }
@@ -263,7 +265,7 @@ fn beside<T: Send + 'static>(
 }
 
 fn join<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
-    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread ended early")))
+    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread exited unexpectedly")))
 }
 
 #[cfg(test)]

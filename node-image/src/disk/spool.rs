@@ -195,7 +195,9 @@ impl Spool {
     fn give_up_file(&mut self, error: &io::Error) {
         self.is_full = true;
         let place = self.directory.display();
-        tracing::warn!("What a replica still lacks stays in memory, not in {place}: {error}.");
+        tracing::warn!(
+            "Buffering a replica's pending writes in memory instead of in {place}: {error}."
+        );
     }
 
     fn order(&mut self, order: Request) -> io::Result<()> {
@@ -243,10 +245,10 @@ fn write(file: &File, at: u64, piece: &[u8]) -> io::Result<()> {
     const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
     let volume = rustix::fs::fstatfs(file)?;
     if volume.f_type == TMPFS_MAGIC {
-        return Err(io::Error::other("the volume is memory"));
+        return Err(io::Error::other("the volume is memory-backed"));
     }
     if volume.f_bavail.saturating_mul(volume.f_bsize as u64) < 2 * (at + piece.len() as u64) {
-        return Err(io::Error::other("too little room is left"));
+        return Err(io::Error::other("not enough free space"));
     }
     file.write_all_at(piece, at)?;
     let [from, to] = [at, at + piece.len() as u64].map(|at| at - at % WRITE_OUT_BYTES);

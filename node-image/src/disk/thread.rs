@@ -190,7 +190,9 @@ impl Disk {
             ToDisk::Retire { .. } if self.set.is_some() => {}
             ToDisk::Retire { names } => {
                 if let Err(error) = aof_files::retire(&names) {
-                    tracing::warn!("The old append only file stays beside its snapshot: {error}");
+                    tracing::warn!(
+                        "Failed to retire the old append only file after the snapshot: {error}"
+                    );
                 }
             }
             ToDisk::Close => self.close(),
@@ -370,7 +372,7 @@ impl Disk {
                 self.pending.clear();
                 self.unsynced = true;
                 if std::mem::take(&mut self.refused) {
-                    tracing::info!("The append only file can be written again");
+                    tracing::info!("The append only file is writable again");
                     self.tell(FromDisk::WriteResumed);
                 }
                 self.written();
@@ -414,7 +416,7 @@ impl Disk {
         self.sync();
         match &self.failed {
             Some(error) => Err(error.clone()),
-            None if self.refused => Err("the disk refuses writes".to_owned()),
+            None if self.refused => Err("the disk is rejecting writes".to_owned()),
             None => Ok(()),
         }
     }

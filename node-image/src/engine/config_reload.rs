@@ -55,7 +55,7 @@ pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
     }
     let fault = faults.join("; ");
     if !fault.is_empty() {
-        tracing::warn!("Failed to take over from the configuration file: {fault}.");
+        tracing::warn!("Failed to reload the configuration file: {fault}.");
     }
     core.followed.last = last;
     core.shared.config_file.store(Arc::new(FileReport { revision, fault }));

@@ -407,7 +407,7 @@ pub(crate) fn replay(
             core.shared.stats.stream_errors.add(1);
             let ends = core.config.text(Name::PropagationErrorBehavior) != "ignore";
             if ends && core.config.yes(Name::ReplicaReadOnly) {
-                tracing::error!("This replica ends, as `propagation-error-behavior` says.");
+                tracing::error!("Exiting, as configured by `propagation-error-behavior`.");
                 shutdown::give_way(core);
             }
             None
@@ -455,7 +455,9 @@ fn replay_with(
         _ => None,
     };
     if !admits(command, slot) {
-        return Err(CommandError::new("ERR this is not about the slots on their way"));
+        return Err(CommandError::new(
+            "ERR the command does not belong to the slots being imported",
+        ));
     }
     let in_multi = core.clients.get(id).is_some_and(|client| client.multi.is_some());
     if in_multi && !checks::ends_queueing(command) {

@@ -289,7 +289,7 @@ fn is_handing_over(core: &Core) -> bool {
 /// hands clients wait (see [`must_wait`]), and a script, which cannot, hears an error.
 pub(crate) fn before_flush(core: &mut Core) -> Result<(), CommandError> {
     if is_handing_over(core) {
-        return Err(CommandError::new("TRYAGAIN slots are just being handed over"));
+        return Err(CommandError::new("TRYAGAIN slot ownership is being transferred"));
     }
     import::before_flush(core);
     Ok(())

@@ -308,7 +308,7 @@ pub fn holds_writers(core: &Core) -> bool {
 }
 
 pub(crate) fn on_sync_failed(core: &mut Core, error: String) {
-    tracing::error!("{error}; nothing is acknowledged any more, the node ends");
+    tracing::error!("{error}; exiting, because writes can no longer be acknowledged safely");
     core.persistence.aof.failed = Some(error);
     core.log.hold_replies(true);
     shutdown::give_way(core);
@@ -317,7 +317,7 @@ pub(crate) fn on_sync_failed(core: &mut Core, error: String) {
 /// Somebody has deleted the file under the node, perhaps with its directory. The data is whole in
 /// memory: it goes into a new set, and until that stands nothing may be added.
 pub(crate) fn on_vanished(core: &mut Core) {
-    const WHY: &str = "the append only file has vanished; a new one is being written";
+    const WHY: &str = "the append only file was deleted; writing a new one";
     tracing::error!("{WHY}");
     held_output::abandon(core);
     // Replies behind a full socket or a missing lease must not acknowledge a write either.
@@ -390,8 +390,8 @@ pub(crate) fn on_condemned(core: &mut Core, result: Result<(), String>) {
         Ok(()) => aof.is_condemning = false,
         Err(error) => {
             tracing::error!(
-                "failed to put the old append only file aside, and a replica cannot take its \
-                 primary's place before that: {error}"
+                "failed to retire the old append only file; this replica cannot be promoted until \
+                 that succeeds: {error}"
             );
             aof.condemn_at_ms = Some(core.now_ms + CONDEMN_AGAIN_MS);
         }
@@ -412,7 +412,9 @@ pub fn cron(core: &mut Core) {
     }
     if !wished && aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_kept) {
         // Those who read logs know this moment by Redis' words for it.
-        tracing::info!("The rewrite is given up with its file (in Redis: Killing AOF child)");
+        tracing::info!(
+            "Aborting the AOF rewrite and deleting its file (in Redis: Killing AOF child)"
+        );
         rewrite::give_up(core);
     }
     close_unwished(core);

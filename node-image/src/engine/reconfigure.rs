@@ -27,7 +27,7 @@ pub(crate) fn set_as_one(core: &mut Core, directives: &[(Name, String)]) -> Resu
     put_in_force(core, config, &seen).map_err(|error| error.0.into_owned())?;
     let names: Vec<&str> =
         seen.iter().filter_map(|name| Some(TABLE.get(*name as usize)?.name)).collect();
-    tracing::info!("Taken over while in use: {}.", names.join(", "));
+    tracing::info!("Applied configuration changes at run time: {}.", names.join(", "));
     Ok(())
 }
 
@@ -77,10 +77,10 @@ fn apply_outside(core: &mut Core, config: &mut Config, seen: &[Name]) -> Result<
     let applied = apply_rest(core, config, seen);
     if applied.is_err() {
         if relistens && let Err(error) = listeners::listen_anew(core, &old) {
-            tracing::warn!("failed to listen as before: {error}");
+            tracing::warn!("failed to restore the previous listeners: {error}");
         }
         if let Err(error) = oom_score::apply(core, &old) {
-            tracing::warn!("failed to put the process' score back: {error}");
+            tracing::warn!("failed to restore oom_score_adj: {error}");
         }
     }
     applied
@@ -92,7 +92,7 @@ fn apply_rest(core: &mut Core, config: &Config, seen: &[Name]) -> Result<(), Com
     if let Some((_, name)) = scores.into_iter().find(|(id, _)| seen.contains(id)) {
         let why = "Failed to apply new oom_score_adj configuration, check server logs.";
         oom_score::apply(core, config).map_err(|error| {
-            tracing::warn!("failed to set the process' score: {error}");
+            tracing::warn!("failed to set oom_score_adj: {error}");
             failed(name, why)
         })?;
     }

@@ -215,7 +215,7 @@ fn note_in_config(core: &mut Core) {
     let mut config = Config::clone(&core.config);
     match config.set(directive, &words) {
         Ok(()) => core.set_config(config),
-        Err(why) => tracing::warn!("`replicaof` cannot hold {}: {why}", words.join(" ")),
+        Err(why) => tracing::warn!("failed to set `replicaof` to {}: {why}", words.join(" ")),
     }
 }
 

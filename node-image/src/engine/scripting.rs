@@ -169,7 +169,9 @@ impl Scripts {
         let failed = |text: &dyn std::fmt::Display| {
             CommandError::text(format!("ERR failed to find the script: {text}"))
         };
-        let engine = Rc::clone(self.engine.as_ref().ok_or_else(|| failed(&"Lua is gone"))?);
+        let engine = Rc::clone(
+            self.engine.as_ref().ok_or_else(|| failed(&"the Lua runtime is unavailable"))?,
+        );
         let function = engine.kept(&script.sha).map_err(|error| failed(&error))?;
         let (name, flags) = (Rc::clone(&script.sha), script.flags);
         let program = Rc::new(Program { engine, function, name, flags, is_function: false });
@@ -244,7 +246,7 @@ impl Scripts {
         if let Some(engine) = &self.engine
             && let Err(error) = engine.lua().gc_collect()
         {
-            tracing::warn!("failed to collect what scripts have left: {error}");
+            tracing::warn!("Lua garbage collection for scripts failed: {error}");
         }
     }
 

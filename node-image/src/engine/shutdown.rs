@@ -192,7 +192,7 @@ fn obey(core: &mut Core) {
 pub fn abort(core: &mut Core) -> Result<(), CommandError> {
     if core.shutdown.is_final {
         return Err(CommandError::new(
-            "ERR A script was cut short for it, so that it cannot be called off.",
+            "ERR The shutdown cannot be aborted, because it has already killed a script.",
         ));
     }
     let pending = core.shutdown.signalled.take().is_some();
@@ -201,7 +201,7 @@ pub fn abort(core: &mut Core) -> Result<(), CommandError> {
         Phase::AwaitingReplicas { .. } | Phase::AwaitingBase => call_off(core),
         Phase::HandingOver { .. } | Phase::Redirecting { .. } => {
             return Err(CommandError::new(
-                "ERR The slots go to another node already, which cannot be called off.",
+                "ERR The shutdown cannot be aborted, because the switchover has already started.",
             ));
         }
         _ => return Err(CommandError::new("ERR No shutdown in progress.")),
@@ -278,11 +278,11 @@ pub(crate) fn on_hand_over(core: &mut Core, end: HandOver) {
         // Nobody can be told where the slots went: replies are withheld.
         HandOver::Done if core.persistence.has_failed() => flush(core),
         HandOver::Done => {
-            tracing::info!("The slots are handed over; clients are told where they went.");
+            tracing::info!("Switchover complete; redirecting clients to the new primary.");
             core.shutdown.phase = Phase::Redirecting { until_ms: core.now_ms + REDIRECT_MS };
         }
         HandOver::Failed => {
-            tracing::warn!("No replica took over in time; the node ends all the same.");
+            tracing::warn!("No replica took over in time; shutting down anyway.");
             flush(core);
         }
     }
@@ -330,12 +330,12 @@ pub fn on_turn(core: &mut Core) {
         Phase::Flushing { until_ms, answer } => match answer.try_recv() {
             Ok(Ok(())) => end(core, 0),
             Ok(Err(error)) => {
-                tracing::error!("Not everything could be written before the end: {error}");
+                tracing::error!("Failed to write all data before exiting: {error}");
                 end(core, 1);
             }
             Err(TryRecvError::Empty) if core.now_ms < *until_ms => {}
             Err(_) => {
-                tracing::error!("The disk did not answer before the end.");
+                tracing::error!("Timed out waiting for the disk before exiting.");
                 end(core, 1);
             }
         },
@@ -352,7 +352,10 @@ fn flush(core: &mut Core) {
         return give_up(core);
     }
     if !how.force && awaits_base(core) {
-        tracing::info!("The append only file is being begun; the node ends when it is whole.");
+        tracing::info!(
+            "The initial append only file is being written; the node will exit when it is \
+             complete."
+        );
         core.pauses.set_cluster(Some(i64::MAX));
         core.shutdown.phase = Phase::AwaitingBase;
         return;

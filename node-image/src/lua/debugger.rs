@@ -151,7 +151,9 @@ impl Debugger {
                 Ok(value) => self.say(&format!("<retval> {}", show(&value))),
                 Err(error) => self.say(&format!("<error> {error}")),
             },
-            (b"p" | b"print", true) => self.say("Locals are shown by redis.debug(...) alone."),
+            (b"p" | b"print", true) => {
+                self.say("Local variables can be shown only with redis.debug(...).")
+            }
             (b"r" | b"redis", false) => drop(host::ask(|host| host.command(rest))),
             _ => {
                 self.say(

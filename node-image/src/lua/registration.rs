@@ -91,7 +91,7 @@ fn register_function(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
     let bytes = name.len() + description.as_ref().map_or(0, Vec::len) + BYTES_PER_FUNCTION;
     registering.bytes += bytes;
     if registering.bytes > REGISTERED_BYTES_MAX {
-        return Err(failure("the library registers more than it may"));
+        return Err(failure("the library exceeds the size limit for registered functions"));
     }
     let kept = registering.next.to_string();
     registering.next += 1;

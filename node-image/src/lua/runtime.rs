@@ -355,7 +355,7 @@ impl Watch {
 
     fn look(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
         if self.killed.get() {
-            return Err(mlua::Error::runtime("the script is to end"));
+            return Err(mlua::Error::runtime("the script was terminated"));
         }
         let now = Instant::now();
         let before = self.looked_at.replace(Some(now));
@@ -379,7 +379,7 @@ impl Watch {
         self.killed_at.replace(place_in_script(lua, 0));
         self.is_close.set(true);
         set_hook(lua, self, 1)?;
-        Err(mlua::Error::runtime("the script is to end"))
+        Err(mlua::Error::runtime("the script was terminated"))
     }
 }
 

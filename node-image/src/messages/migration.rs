@@ -71,7 +71,7 @@ fn parse_start(words: &[&[u8]]) -> Result<MigrationCommand, String> {
         let node = NodeId::from_ascii(id)
             .map_err(|_| format!("ERR unknown node {}", String::from_utf8_lossy(id)))?;
         if parts.iter().any(|(other, _)| other.intersects(&slots)) {
-            return Err("ERR a slot is named more than once".to_owned());
+            return Err("ERR a slot is specified more than once".to_owned());
         }
         parts.push((slots, node));
         rest = tail.get(2..).unwrap_or_default();

@@ -19,7 +19,7 @@ pub struct ListenError {
 
 impl ListenError {
     fn no_address(word: &str, why: &str) -> Self {
-        let source = io::Error::other(format!("it is no address: {why}"));
+        let source = io::Error::other(format!("invalid address: {why}"));
         ListenError { address: word.to_owned(), source }
     }
 }

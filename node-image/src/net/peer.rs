@@ -37,7 +37,7 @@ pub(crate) enum PeerError {
         reason: String,
     },
     /// The connection broke or its time ran out: what was sent may or may not have been done.
-    #[error("failed to talk to the target: {0}")]
+    #[error("failed to communicate with the target: {0}")]
     Broken(String),
     /// The target said no.
     #[error("the target replied with an error: {0}")]
@@ -184,7 +184,7 @@ impl Peer {
     /// The next answer, error replies included.
     pub(crate) fn answer(&mut self) -> Result<Value, PeerError> {
         let answer = self.answer_until(Instant::now() + self.patience)?;
-        answer.ok_or_else(|| PeerError::Broken("no answer in time".to_owned()))
+        answer.ok_or_else(|| PeerError::Broken("timed out".to_owned()))
     }
 
     /// The same; none when it has not come by then. It can be waited for again.
@@ -229,7 +229,7 @@ fn address_of(host: &str, port: u16) -> Result<SocketAddr, String> {
         return Ok(SocketAddr::new(ip, port));
     }
     let mut found = (host, port).to_socket_addrs().map_err(|error| error.to_string())?;
-    found.next().ok_or_else(|| "the name has no address".to_owned())
+    found.next().ok_or_else(|| "the host name does not resolve".to_owned())
 }
 
 /// Where keys go: host, port and credentials.

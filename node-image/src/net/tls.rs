@@ -276,13 +276,12 @@ impl Tls {
             let settings = Settings { uses, ..current.settings.clone() };
             match Contexts::load(settings).and_then(|fresh| self.put(fresh)) {
                 Ok(()) => {
-                    tracing::info!(
-                        "The certificates were read anew, revision {}.",
-                        self.revision()
-                    );
+                    tracing::info!("Reloaded the TLS certificates, revision {}.", self.revision());
                 }
                 Err(error) => {
-                    self.report(Some(format!("{error}. The last good certificates stay in force")));
+                    self.report(Some(format!(
+                        "{error}. The last valid certificates remain in effect"
+                    )));
                 }
             }
         } else if self.fault.load().is_some() || uses != current.settings.uses {
@@ -426,7 +425,7 @@ fn certificates(
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let all = all.map_err(|error| failed(error.to_string()))?;
     if all.is_empty() {
-        return Err(failed("it holds no certificate".to_owned()));
+        return Err(failed("it contains no certificate".to_owned()));
     }
     Ok(all)
 }

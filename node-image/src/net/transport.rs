@@ -115,7 +115,7 @@ impl Socket {
         if let Self::Secured(secured) = self {
             secured.session.send_close_notify();
             if let Err(error) = secured.push() {
-                tracing::debug!("failed to end a TLS session in order: {error}");
+                tracing::debug!("failed to close a TLS session cleanly: {error}");
             }
         }
     }

@@ -159,7 +159,7 @@ fn send_away(mut socket: Socket, line: &str) {
     }
     // One short line into an empty socket buffer; if it does not fit, it is not worth waiting for.
     if let Err(error) = socket.write_all(line.as_bytes()) {
-        tracing::debug!("failed to tell a client why it is sent away: {error}");
+        tracing::debug!("failed to send the rejection to a client: {error}");
     }
 }
 
@@ -173,7 +173,7 @@ fn secure(core: &Core, socket: TcpStream, secured: bool) -> Option<Socket> {
     match Socket::accepted(socket, Arc::clone(&contexts.server)) {
         Ok(socket) => Some(socket),
         Err(error) => {
-            tracing::warn!("failed to begin a TLS session: {error}");
+            tracing::warn!("failed to start a TLS session: {error}");
             None
         }
     }
@@ -193,8 +193,8 @@ fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
         send_away(
             socket,
             "-DENIED This node runs in protected mode: without a password (`requirepass`) it \
-             serves the loopback interface only. Set a password, or turn `protected-mode` off if \
-             the network is closed.\r\n",
+             accepts only loopback connections. Set a password, or turn `protected-mode` off if \
+             the network is trusted.\r\n",
         );
         return;
     }
@@ -203,7 +203,7 @@ fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
     let token = Token(CLIENT_TOKENS + id.place);
     let interest = Interest::READABLE | Interest::WRITABLE;
     if let Err(error) = core.registry.register(&mut socket, token, interest) {
-        tracing::warn!("failed to watch a client's socket: {error}");
+        tracing::warn!("failed to register a client socket: {error}");
         core.clients.remove(id);
         return;
     }

@@ -71,7 +71,7 @@ impl EventLoop {
         if let Some(socket) = client.socket.as_mut() {
             socket.say_goodbye();
             if let Err(error) = core.registry.deregister(socket) {
-                tracing::debug!("failed to stop watching a client's socket: {error}");
+                tracing::debug!("failed to deregister a client socket: {error}");
             }
         }
     }

@@ -52,7 +52,7 @@ fn slots_wait_for_the_replica_of(side: usize, own_key: &str) {
             0 => calls(&outsider, "replconf") >= notices + 2,
             _ => calls(primary, "holdfast|replicas") > 0,
         };
-        assert!(!cluster.nodes[0].log().contains("the slots change hands"));
+        assert!(!cluster.nodes[0].log().contains("transferring slot ownership"));
         has_waited.then_some(())
     });
     assert_eq!(job(&cluster, 0).0, "running");

@@ -203,7 +203,7 @@ fn nobody_waits_for_a_target_that_is_busy_when_the_slots_are_to_change_hands() {
         });
         assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
         until("the slots are closed", || {
-            source.log().contains("the slots change hands").then_some(())
+            source.log().contains("transferring slot ownership").then_some(())
         });
         let (mut longest, mut client) = (Duration::ZERO, source.open());
         while !busy.is_finished() {

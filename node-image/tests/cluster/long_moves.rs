@@ -54,7 +54,7 @@ fn a_move_goes_on_where_its_link_broke_and_no_change_is_run_twice() {
             Some(link.split(' ').find_map(|word| word.strip_prefix("id="))?.to_owned())
         });
         assert_eq!(target.ask(&format!("CLIENT KILL ID {id}")), "1");
-        let resumed = || source.log().matches("is resumed").count() as u64;
+        let resumed = || source.log().matches("resumed after").count() as u64;
         until("it is resumed", || (resumed() >= round).then_some(()));
     }
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
@@ -62,7 +62,7 @@ fn a_move_goes_on_where_its_link_broke_and_no_change_is_run_twice() {
     stop.store(true, Ordering::Relaxed);
     check(&cluster.ports(), &writing.join().unwrap());
     assert_eq!(keys_at(&cluster, 2), KEYS);
-    assert!(!source.log().contains("begins anew"), "{}", source.log());
+    assert!(!source.log().contains("is restarting"), "{}", source.log());
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn left_behind() -> Cluster {
     let source = &cluster.nodes[0];
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 1"), "OK");
     order(&cluster, 0, 2);
-    until("all is sent", || source.log().contains("all keys are sent").then_some(()));
+    until("all is sent", || source.log().contains("all keys sent").then_some(()));
     assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 1"), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
     let has_begun = || told(source, "rdb_changes_since_last_save") > KEYS;

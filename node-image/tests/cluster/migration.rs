@@ -241,7 +241,7 @@ fn a_replica_takes_no_slots_and_says_so_at_once() {
     let replica = &cluster.nodes[4];
     until("it is a replica", || (replica.state().role == NodeRole::Replica).then_some(()));
     let order = format!("HOLDFAST TAKEIN {} 0 10", cluster.nodes[0].id());
-    assert!(replica.ask(&order).contains("no primary that could take slots"));
+    assert!(replica.ask(&order).contains("not a primary that can import"));
 }
 
 #[test]

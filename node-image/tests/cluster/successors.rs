@@ -83,7 +83,8 @@ fn keep_busy(node: &Server) {
 fn wait_bound(source: &Server) {
     let attempts = || {
         let log = source.log();
-        ["the slots change hands", "takes nothing just now"].map(|what| log.matches(what).count())
+        ["transferring slot ownership", "is not accepting data"]
+            .map(|what| log.matches(what).count())
     };
     until("the source is bound", || {
         let before = attempts();
@@ -108,7 +109,7 @@ fn dies_before_the_claim(is_busy: bool) {
     if is_busy {
         assert_eq!(cluster.nodes[2].ask("SCRIPT KILL"), "OK");
     }
-    assert!(cluster.nodes[heir].log().contains("has not taken slots"), "it has asked");
+    assert!(cluster.nodes[heir].log().contains("will not claim slots"), "it has asked");
     check(&cluster, &keys);
 }
 

@@ -64,7 +64,7 @@ fn a_torn_tail_is_cut_and_said_and_writing_goes_on_behind_it() {
     server.restart();
     assert_eq!(server.ask("GET a"), "1");
     assert_eq!(server.ask("EXISTS b"), "0");
-    assert!(server.log().contains("is cut at offset"), "{}", server.log());
+    assert!(server.log().contains("truncating it at offset"), "{}", server.log());
     server.ask("SET c 3");
     server.kill();
     server.restart();

@@ -73,7 +73,7 @@ fn a_replica_that_only_sips_its_snapshot_does_not_hold_writers_up_for_ever() {
         }
     });
     write_all(&server, "y").join().unwrap();
-    assert!(server.log().contains("is given up: writers wait"), "{}", server.log());
+    assert!(server.log().contains("aborted: it is delaying writes"), "{}", server.log());
     sips.join().unwrap();
 }
 
@@ -88,7 +88,7 @@ fn a_snapshot_that_must_be_gathered_whole_is_bounded_by_the_replicas_output_limi
     let mut all = Vec::new();
     let _ = replica.read_to_end(&mut all);
     assert!(all.len() < 1000, "{}", all.len());
-    assert!(server.log().contains("do not understand 'capa eof'"), "{}", server.log());
+    assert!(server.log().contains("do not support 'capa eof'"), "{}", server.log());
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn a_start_that_ends_at_a_command_says_how_to_go_on_without_it() {
     server.launch();
     assert_eq!(server.exit_code(), Some(1));
     let log = server.log();
-    assert!(log.contains("has a 'LPUSH' that fails: WRONGTYPE"), "{log}");
+    assert!(log.contains("'LPUSH' command in the append only file failed: WRONGTYPE"), "{log}");
     let before = log.split_once("--before=").unwrap().1.split(' ').next().unwrap().to_owned();
     let (is_whole, said) = check(&["check-aof", "--fix", &format!("--before={before}")], &file);
     assert!(is_whole, "{said}");

@@ -184,7 +184,7 @@ fn a_snapshot_with_a_library_that_fails_leaves_none_of_its_libraries() {
     server.kill();
     server.launch();
     assert_eq!(server.exit_code(), Some(1));
-    assert!(server.log().contains("a library of functions cannot be loaded"), "{}", server.log());
+    assert!(server.log().contains("failed to load a function library:"), "{}", server.log());
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_replica_keeps_what_it_has_when_a_library_of_its_new_primary_fails() {
     let before = libraries(&replica);
     assert!(replica.ask(&format!("REPLICAOF 127.0.0.1 {}", stock.port)).starts_with("OK"));
     until("it says why", || {
-        replica.log().contains("a library of the primary cannot be loaded").then_some(())
+        replica.log().contains("a function library from the primary").then_some(())
     });
     assert_eq!(libraries(&replica), before);
     assert_eq!(replica.ask("GET key"), "mine");

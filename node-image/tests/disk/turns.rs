@@ -169,9 +169,9 @@ fn a_full_sync_never_stops_a_core_for_long() {
 /// The longest turn by the thread's own clock, of those that the log tells of.
 fn longest_at_work_us(server: &Server) -> u64 {
     let log = server.log();
-    let turns = log.lines().filter(|line| line.contains("A turn of the core took"));
+    let turns = log.lines().filter(|line| line.contains("An event loop iteration took"));
     let at_work = |line: &str| -> u64 {
-        let rest = line.split("of them ").nth(1).unwrap();
+        let rest = line.split("including ").nth(1).unwrap();
         rest.split(' ').next().unwrap().parse().unwrap()
     };
     let mut turns: Vec<(u64, &str)> = turns.map(|line| (at_work(line), line)).collect();

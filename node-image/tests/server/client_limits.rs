@@ -94,7 +94,7 @@ fn no_single_reply_makes_the_node_grow_beyond_what_a_client_may_be_owed() {
     assert_eq!(info(&mut admin, "client_output_buffer_limit_disconnections"), "3");
     assert!(node.status("VmHWM") < 150_000, "{} kB", node.status("VmHWM"));
     let said = text(&admin.call(&["EVAL", script, "0"]));
-    assert!(said.contains("larger than the memory that scripts have"), "{said}");
+    assert!(said.contains("exceeds the memory limit for scripts"), "{said}");
 }
 
 /// Nobody could connect any more, not even to take it back.

@@ -210,5 +210,5 @@ fn the_program_is_a_client_of_the_node_whose_configuration_it_reads() {
     // It would be taken from the node's memory.
     assert_eq!(ask(&["GET", "large"]), (false, String::new()));
     let output = run_to_end(&["cli", "--config", "/no/such/file", "PING"]);
-    assert!(String::from_utf8(output.stderr).unwrap().contains("name the node's configuration"));
+    assert!(String::from_utf8(output.stderr).unwrap().contains("pass the node's configuration"));
 }

@@ -8,7 +8,7 @@ fn what_took_long_is_told_by_name_and_forgotten_on_demand() {
         Node::start(&["--latency-monitor-threshold", "50", "--enable-debug-command", "local"]);
     let mut client = node.client();
     assert_eq!(client.ask("LATENCY LATEST"), "[]");
-    assert!(client.ask("LATENCY DOCTOR").contains("Nothing has taken longer"));
+    assert!(client.ask("LATENCY DOCTOR").contains("No event has exceeded"));
     client.ask("DEBUG SLEEP 0.1");
     let latest = client.ask("LATENCY LATEST");
     assert!(latest.starts_with("[[command "), "{latest}");

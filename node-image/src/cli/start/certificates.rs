@@ -22,7 +22,7 @@ pub fn start(shared: &Arc<Shared>) -> Result<(), TlsError> {
     };
     let thread = std::thread::Builder::new().name("certificates".into()).spawn(watch);
     thread.map(drop).map_err(|error| TlsError::Unfit {
-        what: "a thread for the certificates",
+        what: "the certificate watcher thread",
         reason: error.to_string(),
     })
 }

@@ -79,7 +79,7 @@ impl LibraryCopy {
         for (name, code) in &self.source.0 {
             match target.get(name) {
                 Some(theirs) if theirs == code => {}
-                Some(_) => report_conflict(job, name, "it has another version"),
+                Some(_) => report_conflict(job, name, "the target has a different version"),
                 None => {
                     requests.push([b"FUNCTION", b"LOAD", code]);
                     missing.push((name, code));

@@ -62,13 +62,13 @@ pub(super) enum JobError {
     Refused { what: &'static str, reason: String },
     #[error("failed to send the keys: {0}")]
     Spoilt(&'static str),
-    #[error("failed to hand the slots over: the target has not taken them")]
+    #[error("failed to transfer the slots: the target did not claim them")]
     NotTaken,
-    #[error("failed to delete {0} keys here that the target has now")]
+    #[error("failed to delete {0} local keys that were moved to the target")]
     NotClean(u64),
     #[error("failed to move the slots: this node was failed over")]
     Replaced,
-    #[error("failed to hear from this node's own threads")]
+    #[error("timed out waiting for this node's command or cluster bus thread")]
     Deaf,
 }
 
@@ -123,7 +123,7 @@ pub(super) fn start(job: Arc<Job>, road: Channels, is_past: bool) -> std::io::Re
 
 fn run(job: &Job, road: &Channels, is_past: bool) {
     let (name, count) = (&job.name, job.slots.len());
-    tracing::info!("Slot migration {name} begins: {count} slots to node {}.", job.target);
+    tracing::info!("Slot migration {name} started: {count} slots to node {}.", job.target);
     let result = if is_past { end_past(job, road) } else { move_all(job, road) };
     let (state, reason) = match result {
         Ok(()) => (JobState::Success, String::new()),
@@ -134,7 +134,7 @@ fn run(job: &Job, road: &Channels, is_past: bool) {
         tracing::warn!("Slot migration {name} failed: {reason}.");
     } else {
         let moved = job.keys_moved.load(Relaxed);
-        tracing::info!("Slot migration {name} ended after {moved} keys.");
+        tracing::info!("Slot migration {name} finished after {moved} keys.");
     }
     job.ended(state, reason);
 }
@@ -168,7 +168,7 @@ fn move_all(job: &Job, road: &Channels) -> Result<(), JobError> {
         if !error.may_pass() || since.elapsed() >= RETRY_FOR || attempt >= ATTEMPTS_MAX {
             return Err(error);
         }
-        tracing::warn!("Slot migration {} begins anew: {error}.", job.name);
+        tracing::warn!("Slot migration {} is restarting: {error}.", job.name);
         std::thread::sleep(LOOK_EVERY * 5);
     }
     wait_until_clean(job, road)
@@ -228,7 +228,7 @@ pub(super) fn connect(road: &Channels, id: NodeId, patience: Duration) -> Result
     let state = road.shared.bus.state();
     let target = id.to_string();
     let known = state.peers.iter().find(|peer| peer.node_id == target);
-    let known = known.ok_or_else(|| unknown("the node is not known any more"))?;
+    let known = known.ok_or_else(|| unknown("the node is no longer in the cluster"))?;
     if known.fail {
         return Err(unknown("the node is marked as failed"));
     }
@@ -289,7 +289,10 @@ pub(super) fn open_again(job: &Job, road: &Channels, slots: &SlotSet) {
     road.order(KeyRequest::Open { job: job.number, slots: slots.clone() });
     let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_PATIENCE);
     if let Ok(Err(reason)) = answer {
-        tracing::warn!("Slot migration {} left its mark: {reason}.", job.name);
+        tracing::warn!(
+            "Slot migration {} could not clear its state in nodes.conf: {reason}.",
+            job.name
+        );
     }
 }
 

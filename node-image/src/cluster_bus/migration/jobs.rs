@@ -74,7 +74,7 @@ impl Jobs {
         {
             // The next routing that wants it tries again.
             self.wants_outcome = false;
-            tracing::error!("failed to ask what became of slots of the primary: {error}");
+            tracing::error!("failed to query the outcome of the primary's slot migration: {error}");
         }
         if std::mem::replace(&mut self.knows_past, true) {
             return;
@@ -85,7 +85,7 @@ impl Jobs {
             self.to_core.send(ToCore::Bus(FromBus::Keys(KeyRequest::Hold(slots.clone()))));
             if let Err(error) = self.begin(slots, *target, self.shared.started_ms, true) {
                 // Nobody would ever open them again.
-                tracing::error!("failed to settle a slot migration: {error}");
+                tracing::error!("failed to resolve an interrupted slot migration: {error}");
                 std::process::abort();
             }
         }
@@ -188,11 +188,11 @@ impl Jobs {
             self.check(slots, *target, routing)?;
         }
         if self.exports().count() + parts.len() > RUNNING_MAX {
-            return Err(format!("ERR at most {RUNNING_MAX} slot migrations run at a time"));
+            return Err(format!("ERR at most {RUNNING_MAX} slot migrations can run at a time"));
         }
         for (slots, target) in parts {
             self.begin(slots, target, now_ms, false)
-                .map_err(|error| format!("ERR failed to begin a slot migration: {error}"))?;
+                .map_err(|error| format!("ERR failed to start a slot migration: {error}"))?;
         }
         self.forget_old();
         Ok(())
@@ -220,7 +220,10 @@ impl Jobs {
             return Err(format!("ERR slot {foreign} is not served by this node"));
         }
         if let Some(job) = self.exports().find(|job| job.slots.intersects(slots)) {
-            return Err(format!("ERR some of the slots are moved by the migration {}", job.name));
+            return Err(format!(
+                "ERR some of the slots are already being moved by migration {}",
+                job.name
+            ));
         }
         Ok(())
     }

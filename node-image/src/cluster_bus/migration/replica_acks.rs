@@ -42,9 +42,9 @@ const QUICK: Duration = Duration::from_millis(10);
 const COUNTS_FOR: Duration = Duration::from_secs(1);
 
 /// Why nothing changes hands although all has been sent.
-const TARGET_ALONE: &str = "no replica of the target has had what came for a minute; see why they \
-                            do not keep up, or remove them";
-const SOURCE_ALONE: &str = "is alive and has not followed it for a minute; see why, or remove it. \
+const TARGET_ALONE: &str = "no replica of the target has caught up with the migrated data for a \
+                            minute; check why they lag, or remove them";
+const SOURCE_ALONE: &str = "is alive but has not caught up for a minute; check why, or remove it. \
                             A Redis or Valkey replica must announce the port, and announce or \
                             connect from the address or hostname, that CLUSTER NODES shows for it";
 
@@ -137,7 +137,7 @@ impl TargetReplicaAck {
 }
 
 fn not_handed_over(reason: &str) -> JobError {
-    JobError::Refused { what: "hand the slots over", reason: reason.to_owned() }
+    JobError::Refused { what: "transfer the slots", reason: reason.to_owned() }
 }
 
 fn ask(road: &Channels, target: NodeId) -> Result<ReplicaProbe, JobError> {

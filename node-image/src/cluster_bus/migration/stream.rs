@@ -209,7 +209,10 @@ impl<'a> MigrationStream<'a> {
             std::thread::sleep(LOOK_EVERY);
             match self.connect_anew() {
                 Ok(()) => {
-                    tracing::info!("Slot migration {} is resumed: {error}.", self.job.name);
+                    tracing::info!(
+                        "Slot migration {} resumed after an error: {error}.",
+                        self.job.name
+                    );
                     return Ok(());
                 }
                 // It has started again, dropped what came, or is of an older version.
@@ -225,7 +228,9 @@ impl<'a> MigrationStream<'a> {
         let theirs = self.peer.call(&["HOLDFAST", "RESUME", &self.job.name])?;
         let mut places = self.unanswered.iter().map(|sent| sent.from).chain([self.end]);
         let run = places.position(|place| theirs.as_bytes() == Some(place.to_string().as_bytes()));
-        let run = run.ok_or_else(|| PeerError::Refused("it has run something else".to_owned()))?;
+        let run = run.ok_or_else(|| {
+            PeerError::Refused("the target's position in the stream does not match".to_owned())
+        })?;
         (0..run).for_each(|_| self.taken());
         self.peer.set_patience(PATIENCE);
         self.unanswered.iter().try_for_each(|sent| self.peer.send(&sent.bytes))

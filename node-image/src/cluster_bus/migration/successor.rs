@@ -40,7 +40,10 @@ fn ask(road: &Channels, routing: &SlotMap) {
         // Some may have been claimed by an earlier word to the same target.
         let slots = leaving.slots.intersection(&slots_left);
         if !slots.is_empty() && is_void(road, (primary, *target), &slots) {
-            tracing::info!("Node {target} has not taken slots of {primary}, and will not.");
+            tracing::info!(
+                "Node {target} confirmed that it has not claimed and will not claim slots of \
+                 {primary}."
+            );
             let known = road.transit(&slots, TransitChange::Stay);
             // Until it is, the same would be asked again.
             let _ = known.recv_timeout(OWN_PATIENCE);

@@ -213,9 +213,7 @@ impl<'a> Transfer<'a> {
             ExportChunk::Walked => {
                 self.is_walked = true;
                 let (name, left) = (&line.job.name, line.flow.bytes());
-                tracing::info!(
-                    "Slot migration {name}: all keys are sent, {left} bytes on their way."
-                );
+                tracing::info!("Slot migration {name}: all keys sent, {left} bytes in flight.");
                 line.flow.only_changes(unix_ms() as i64);
             }
             ExportChunk::Last => self.closed = Some(Instant::now()),
@@ -237,7 +235,7 @@ impl<'a> Transfer<'a> {
                 // The target obeys TAKE whatever became of the last requests: all of them must have
                 // been taken before it is said.
                 if !self.line.finish_until(since + self.closed_for)? {
-                    self.serve_again(News::TooSlow, "the target takes nothing just now");
+                    self.serve_again(News::TooSlow, "the target is not accepting data");
                     self.close_after = Instant::now() + self.closed_for * SERVED_BETWEEN;
                     self.closed_for += CLOSED_FOR;
                     return Ok(());
@@ -290,7 +288,7 @@ impl<'a> Transfer<'a> {
         let missing = leave.missing();
         self.leave = None;
         if self.course.on(news) == Step::Close {
-            tracing::info!("Slot migration {}: the slots change hands.", self.line.job.name);
+            tracing::info!("Slot migration {}: transferring slot ownership.", self.line.job.name);
             self.unheard.ends();
             self.line.hurries = true;
             road.order(KeyRequest::Close { job: self.line.job.number });
@@ -341,7 +339,7 @@ impl<'a> Transfer<'a> {
                 self.serve_again(News::NotNow, &reason);
                 self.try_later();
                 if self.refusals >= REFUSALS_MAX {
-                    return Err(JobError::Refused { what: "hand the slots over", reason });
+                    return Err(JobError::Refused { what: "transfer the slots", reason });
                 }
             }
             // Whatever it says, the cluster tells; see `settle`.

@@ -23,7 +23,7 @@ pub const COMMANDS: &[Command] = &[Command {
     name: "acl",
     arity: -2,
     since: "6.0.0",
-    summary: "Users and what they may do.",
+    summary: "A container for access control list commands.",
     complexity: "Depends on subcommand.",
     group: Group::Server,
     subcommands: SUBCOMMANDS,
@@ -34,7 +34,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "cat",
         arity: -2,
-        summary: "Shows the categories of commands, or the commands of one.",
+        summary: "Lists the command categories, or the commands in one.",
         complexity: "O(1) since the categories and commands are a fixed set.",
         handler: show::cat,
         ..OPEN
@@ -42,8 +42,8 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "deluser",
         arity: -3,
-        summary: "Deletes users and ends their connections.",
-        complexity: "O(N), N the number of connections",
+        summary: "Deletes users and closes their connections.",
+        complexity: "O(N) where N is the number of connections",
         handler: super::deluser,
         ..ADMIN
     },
@@ -51,7 +51,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "dryrun",
         arity: -4,
         since: "7.0.0",
-        summary: "Tells whether a user could run a command.",
+        summary: "Checks whether a user can run a command.",
         complexity: "O(1).",
         handler: super::dryrun,
         ..ADMIN
@@ -59,14 +59,14 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "genpass",
         arity: -2,
-        summary: "Makes a password of random bits.",
+        summary: "Generates a random password.",
         handler: super::genpass,
         ..OPEN
     },
     Command {
         name: "getuser",
         arity: 3,
-        summary: "Shows what a user may do.",
+        summary: "Returns a user's permissions.",
         complexity: "O(N). Where N is the number of password, command and pattern rules that the user has.",
         handler: show::getuser,
         ..ADMIN
@@ -75,14 +75,14 @@ const SUBCOMMANDS: &[Command] = &[
         name: "help",
         arity: 2,
         flags: Flags::LOADING.and(Flags::STALE),
-        summary: "Shows the subcommands.",
+        summary: "Lists the subcommands.",
         handler: super::help,
         ..OPEN
     },
     Command {
         name: "list",
         arity: 2,
-        summary: "Shows all users as lines of the configuration file.",
+        summary: "Lists all users in configuration file format.",
         complexity: "O(N). Where N is the number of configured users.",
         handler: show::list,
         ..ADMIN
@@ -90,7 +90,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "load",
         arity: 2,
-        summary: "Reads the users from the ACL file.",
+        summary: "Reloads the users from the ACL file.",
         complexity: "O(N). Where N is the number of configured users.",
         handler: super::load,
         ..ADMIN
@@ -98,7 +98,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "log",
         arity: -2,
-        summary: "Shows what was refused.",
+        summary: "Lists recently denied operations.",
         complexity: "O(N) with N being the number of entries shown.",
         handler: show::log,
         ..ADMIN

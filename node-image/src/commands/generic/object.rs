@@ -8,11 +8,14 @@ use crate::engine::keyspace::access::{DONE, HandlerResult};
 
 /// Subcommands of OBJECT.
 pub(super) const SUBCOMMANDS: &[Command] = &[
-    Command { handler: encoding, ..subcommand("encoding", "Tells in which form a value is kept.") },
+    Command {
+        handler: encoding,
+        ..subcommand("encoding", "Returns the internal encoding of a value.")
+    },
     Command {
         since: "4.0.0",
         handler: freq,
-        ..subcommand("freq", "Tells how often a key is used, roughly.")
+        ..subcommand("freq", "Returns the logarithmic access frequency counter of a key.")
     },
     Command {
         arity: 2,
@@ -24,7 +27,7 @@ pub(super) const SUBCOMMANDS: &[Command] = &[
     },
     Command {
         handler: idletime,
-        ..subcommand("idletime", "Tells for how many seconds a key was not used.")
+        ..subcommand("idletime", "Returns the seconds since a key was last accessed.")
     },
     Command { handler: refcount, ..subcommand("refcount", "Counts the references of a value.") },
 ];
@@ -114,15 +117,15 @@ fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
     const LINES: [&str; 11] = [
         "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "ENCODING <key>",
-        "    In which form the value of <key> is kept.",
+        "    Return the internal encoding of the value of <key>.",
         "FREQ <key>",
-        "    How often <key> is used: a logarithmic counter that falls with time.",
+        "    Return the logarithmic access frequency counter of <key>.",
         "HELP",
-        "    These lines.",
+        "    Print this help.",
         "IDLETIME <key>",
-        "    For how many seconds <key> was not used.",
+        "    Return the seconds since <key> was last accessed.",
         "REFCOUNT <key>",
-        "    How many references the value of <key> has.",
+        "    Return the reference count of the value of <key>.",
     ];
     ctx.reply.array(LINES.len());
     for line in LINES {

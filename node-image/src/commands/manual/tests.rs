@@ -75,14 +75,14 @@ fn the_fewest_arguments_of_a_page_are_those_of_the_arity() {
 
 #[test]
 fn the_table_of_commands_in_the_docs_is_fresh() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/commands.md");
     let fresh = document();
     if std::env::var_os("UPDATE_EXPECT").is_some() {
         std::fs::write(path, &fresh).unwrap();
     }
     let kept = std::fs::read_to_string(path).unwrap_or_default();
     let hint = "run: UPDATE_EXPECT=1 cargo test -p holdfast-node --lib manual";
-    assert!(kept == fresh, "docs/commands.md is stale; {hint}");
+    assert!(kept == fresh, "docs/reference/commands.md is stale; {hint}");
 }
 
 /// The version of Redis whose commands are compared with.
@@ -101,7 +101,7 @@ fn is_ours(name: &str) -> bool {
 /// One line of the table.
 fn row(name: &str, since: &str, page: &Page, sentence: &str) -> String {
     let here = match (page.missing, page.differs) {
-        (Some(_), _) => "missing",
+        (Some(_), _) => "no",
         (_, Some(_)) => "differs",
         _ => "yes",
     };
@@ -111,7 +111,7 @@ fn row(name: &str, since: &str, page: &Page, sentence: &str) -> String {
     let arguments = syntax::shown(&page.arguments);
     let asked = format!("{} {arguments}", name.to_uppercase().replace('|', " "));
     let note = match (page.missing, page.differs) {
-        (Some((_, reason)), _) => format!("**Missing.** {reason}"),
+        (Some((_, reason)), _) => format!("{reason}"),
         (_, Some(how)) => format!("{sentence} **Differs:** {how}"),
         _ => sentence.to_owned(),
     };
@@ -141,12 +141,17 @@ fn document() -> String {
     }
     let subcommands = everything().filter(|c| !c.container.is_empty()).count();
     let mut text = format!(
-        "# Commands\n\n\
-         Written from the command table and the manual by a test; do not edit: `UPDATE_EXPECT=1 \
-         cargo test -p holdfast-node --lib manual`.\n\n\
-         COMMAND COUNT answers {}; these have {subcommands} subcommands. *Since* is the version \
-         of Redis or Valkey that brought it. *yes*: as there. *differs*: the last column says in \
-         what. *–*: not there at all.\n",
+        "<!-- Generated from the command table and manual.txt. Do not edit; run\n     \
+         UPDATE_EXPECT=1 cargo test -p holdfast-node --lib manual -->\n\n\
+         # Commands\n\n\
+         The node implements {} commands and {subcommands} subcommands. *Since* is the version of \
+         Redis or Valkey that introduced a command. The next two columns compare the node with \
+         those servers:\n\n\
+         | Value | Meaning |\n|---|---|\n\
+         | yes | The node behaves the same. |\n\
+         | differs | The description states the difference. |\n\
+         | no | The node does not support the command; see [Unsupported](#unsupported). |\n\
+         | – | That server does not have the command. |\n",
         table::all().len()
     );
     groups.sort_by_key(|(group, _)| group.name());
@@ -155,11 +160,12 @@ fn document() -> String {
         text.push_str(&heading(group.name()));
         text.extend(rows.into_iter().map(|(_, row)| row));
     }
-    text.push_str(&heading("missing"));
+    text.push_str(&heading("Unsupported"));
     text.extend(missing.into_iter().map(|(_, row)| row));
     text
 }
 
 fn heading(name: &str) -> String {
-    format!("\n## {name}\n| Command | Since | Redis 7.0 | Valkey 9 | |\n|---|---|---|---|---|\n")
+    let columns = "| Command | Since | Redis 7.0 | Valkey 9 | Description |\n|---|---|---|---|---|";
+    format!("\n## {name}\n\n{columns}\n")
 }

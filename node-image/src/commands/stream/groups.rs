@@ -16,15 +16,15 @@ use crate::engine::keyspace::notify::EventClass;
 const HELP: &[&str] = &[
     "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <n>]",
-    "    Create a group that has read up to an id; MKSTREAM makes the stream when it is missing.",
+    "    Create a consumer group that starts after an ID; MKSTREAM creates a missing stream.",
     "CREATECONSUMER <key> <group> <consumer>",
     "    Create a consumer in a group.",
     "DELCONSUMER <key> <group> <consumer>",
-    "    Remove a consumer with everything that it has not acknowledged.",
+    "    Remove a consumer and its pending entries.",
     "DESTROY <key> <group>",
     "    Remove a group.",
     "SETID <key> <group> <id|$> [ENTRIESREAD <n>]",
-    "    Set the last id that a group has read.",
+    "    Set the last delivered ID of a group.",
     "HELP",
     "    Print this help.",
 ];

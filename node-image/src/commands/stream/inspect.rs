@@ -18,7 +18,7 @@ const HELP: &[&str] = &[
     "GROUPS <key>",
     "    List the groups of a stream.",
     "STREAM <key> [FULL [COUNT <n>]]",
-    "    Tell about a stream; FULL lists entries, groups and what is pending.",
+    "    Return information about a stream; FULL includes entries, groups and pending entries.",
     "HELP",
     "    Print this help.",
 ];

@@ -49,8 +49,8 @@ pub(super) fn set_aside(names: &AofNames) -> Result<(), AofError> {
         let kept = names.path(&format!("{name}.backup-{}", unix_ms()));
         at(&path, durable::publish(&path, &kept))?;
         tracing::warn!(
-            "There is no manifest of the append only file, but {}. It is kept as {}; when it is \
-             not needed, remove it",
+            "The AOF manifest is missing, but {} exists. It was renamed to {}; remove it if you \
+             do not need it",
             path.display(),
             kept.display()
         );

@@ -82,15 +82,18 @@ impl Chain {
     /// A batch was read that holds so many bytes of the log.
     pub fn on_batch(&mut self, line: &BatchLine, log_bytes: u64) -> Result<(), String> {
         let before = self.end.map(|end| end.names);
-        let names = line.names.or(before).ok_or("a batch does not say whose it is")?;
-        let begin = line.end.checked_sub(log_bytes).ok_or("a batch is longer than its log")?;
+        let names = line.names.or(before).ok_or("a batch has no replication id")?;
+        let begin = line
+            .end
+            .checked_sub(log_bytes)
+            .ok_or("a batch is longer than its end offset allows")?;
         let is_new = before.is_none_or(|before| before.id != names.id);
         if self.has_strangers && !is_new {
-            return Err("there are commands outside of their batch before this place".into());
+            return Err("commands before this offset are not part of any batch".into());
         }
         if let Some(end) = self.end.filter(|end| end.offset != begin && !self.has_strangers) {
             return Err(format!(
-                "a batch begins at {begin} of the log, and the one before it ends at {}",
+                "a batch starts at replication offset {begin}, but the previous one ends at {}",
                 end.offset
             ));
         }
@@ -160,7 +163,7 @@ pub(crate) fn decode(line: &BatchLine, batch: &[u8]) -> Result<(u64, Vec<u8>), S
         rest = behind;
     }
     let begin = line.end.checked_sub(running.log.len() as u64);
-    Ok((begin.ok_or("a batch is longer than its log")?, running.log))
+    Ok((begin.ok_or("a batch is longer than its end offset allows")?, running.log))
 }
 
 /// What stands at the begin of bytes that begin with [`START`].
@@ -178,12 +181,12 @@ pub(crate) fn find(bytes: &[u8]) -> Found {
     let Some(newline) = bytes.iter().take(LINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
         return match bytes.len() {
             len if len < LINE_BYTES_MAX => Found::Needs(len + 1),
-            _ => Found::Damaged("the line of a batch has no end"),
+            _ => Found::Damaged("a batch header is not terminated"),
         };
     };
     let line_bytes = newline + 1;
     let Ok(line) = BatchLine::parse(bytes.get(..line_bytes).unwrap_or_default()) else {
-        return Found::Damaged("the line of a batch does not match its checksum");
+        return Found::Damaged("a batch header does not match its checksum");
     };
     let whole = line_bytes.saturating_add(line.bytes);
     match bytes.get(line_bytes..whole) {
@@ -197,7 +200,7 @@ pub(crate) fn find(bytes: &[u8]) -> Found {
 pub(super) fn believe(bytes: &[u8]) -> impl Fn(Step) -> Result<Step, String> {
     move |step| match step {
         Step::Annotation(length) if bytes.iter().take(length).any(|byte| *byte == 0) => {
-            Err("an annotation is damaged".to_owned())
+            Err("an annotation is corrupt".to_owned())
         }
         step => Ok(step),
     }

@@ -18,7 +18,7 @@ pub enum LoadError {
         error: io::Error,
     },
     /// A snapshot cannot be read.
-    #[error("the integrity check failed of {}: {error}", path.display())]
+    #[error("integrity check failed for {}: {error}", path.display())]
     Snapshot {
         /// The file.
         path: PathBuf,
@@ -26,9 +26,9 @@ pub enum LoadError {
         error: RdbError,
     },
     /// A command cannot be read.
-    #[error("Bad file format reading the append only file {path} at offset {offset}: {problem}. \
-             A replica or a backup may have what follows there; `holdfast-node check-aof --fix \
-             {path}` gives it up and keeps a copy", path = path.display())]
+    #[error("Bad file format reading the append only file {path} at offset {offset}: {problem}. A \
+         replica or a backup may have the data after that offset; `holdfast-node check-aof --fix \
+         {path}` discards it and keeps a backup", path = path.display())]
     Damaged {
         /// The file.
         path: PathBuf,

@@ -45,7 +45,7 @@ pub enum FileError {
     /// Users stand in both places.
     #[error(
         "Configuring users in the configuration file and at the same time setting an ACL file \
-         path is invalid. Please decide where the users should be"
+         path is invalid. Define the users in only one of them"
     )]
     BothPlaces,
     /// A `user` line of the configuration.

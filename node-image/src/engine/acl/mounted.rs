@@ -229,7 +229,9 @@ impl Watched {
     fn tell(&mut self, trouble: String) -> Option<FileChange> {
         if trouble != self.told {
             let path = self.path.display();
-            tracing::warn!("Failed to read {path}: {trouble}. What it said stays in force.");
+            tracing::warn!(
+                "Failed to read {path}: {trouble}. Its previous contents remain in effect."
+            );
             self.told = trouble;
         }
         None
@@ -249,7 +251,9 @@ pub fn on_change(core: &mut Core, change: FileChange) {
             }
             if password.is_empty() {
                 // Whoever wants no password says so; a Secret that is empty is a mistake.
-                tracing::warn!("`requirepass-file` is empty now: the password stays as it was.");
+                tracing::warn!(
+                    "`requirepass-file` is now empty. The current password remains in effect."
+                );
                 return;
             }
             // What somebody has taken away must not come back.
@@ -260,7 +264,8 @@ pub fn on_change(core: &mut Core, change: FileChange) {
             configure(core, "requirepass", &password);
             let grace_s = core.config.int(Name::PasswordFileGrace);
             tracing::info!(
-                "The default user has a new password; the former one is good for {grace_s} s more."
+                "The default user's password changed. The previous one remains valid for \
+                 {grace_s} s."
             );
             let mounted = &mut core.acl.mounted;
             mounted.former.retain(|(kept, _)| *kept != password);
@@ -295,7 +300,7 @@ pub fn cron(core: &mut Core) {
     let next = mounted.next.take_if(|(_, since_ms)| now_ms - *since_ms >= grace_ms / 2);
     if let Some((password, _)) = next {
         configure(core, "masterauth", &password);
-        tracing::info!("Other nodes are shown the new password from now on.");
+        tracing::info!("Now authenticating to other nodes with the new password.");
     }
     let mounted = &mut core.acl.mounted;
     let over: Vec<String> = mounted
@@ -305,7 +310,7 @@ pub fn cron(core: &mut Core) {
         .collect();
     if !over.is_empty() {
         change_default(core, &over);
-        tracing::info!("The default user's former password is not accepted any more.");
+        tracing::info!("The default user's previous password is no longer accepted.");
     }
 }
 
@@ -314,7 +319,7 @@ fn configure(core: &mut Core, directive: &str, value: &str) {
     let Some(directive) = table::find(directive) else { return };
     match config.set(directive, &[value]) {
         Ok(()) => core.set_config(config),
-        Err(error) => tracing::warn!("Failed to take over {}: {error}.", directive.name),
+        Err(error) => tracing::warn!("Failed to apply {}: {error}.", directive.name),
     }
 }
 
@@ -334,10 +339,10 @@ fn take_users(core: &mut Core, text: &str) {
     let lines = if first.starts_with('#') { rest } else { text };
     let (mut users, faults) = parse(core.commands, lines.as_bytes(), Path::new(&path), channels);
     if !faults.is_empty() {
-        tracing::warn!("{faults} Users of these lines stay as they were.");
+        tracing::warn!("{faults} The users on these lines are unchanged.");
     }
     if users.remove(DEFAULT).is_some() {
-        tracing::warn!("{path}: the default user is not described here but by `requirepass`.");
+        tracing::warn!("{path}: the default user cannot be defined here; use `requirepass`.");
     }
     let named: BTreeSet<Vec<u8>> = names(lines);
     let former = std::mem::replace(&mut core.acl.mounted.users, named.clone());

@@ -42,7 +42,7 @@ pub(crate) fn awaits_lookup<A: AsRef<[u8]>>(core: &Core, command: &Command, args
 pub fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> {
     let resolve = |name: &str| match core.lookups.poll(name, core.now_ms) {
         Poll::Ready(answer) => answer,
-        Poll::Pending => Err("the name is still being looked up; try again".to_owned()),
+        Poll::Pending => Err("the host name is still being resolved; try again".to_owned()),
     };
     let wanted = endpoints(config, &resolve)?;
     let is_open = |core: &Core, one: &Endpoint| {
@@ -82,7 +82,7 @@ pub fn listen_anew(core: &mut Core, config: &Config) -> Result<(), ListenError> 
         Err(error) => {
             core.listeners.append(&mut unwanted);
             if let Err(again) = open_all(core, config, closed.iter()) {
-                tracing::warn!("failed to listen again as before: {again}");
+                tracing::warn!("failed to restore the previous listeners: {again}");
             }
             Err(error)
         }
@@ -108,7 +108,7 @@ fn open_all<'a>(
     let opened: Result<Vec<_>, _> = missing.map(|one| one.open(config)).collect();
     for (listener, secured) in opened?.into_iter().flatten() {
         if let Err(error) = watch(core, listener, secured) {
-            tracing::warn!("failed to watch a socket for clients: {error}");
+            tracing::warn!("failed to register a client listener: {error}");
         }
     }
     Ok(())

@@ -360,7 +360,7 @@ impl Core {
                 return;
             }
             sum -= bytes;
-            tracing::warn!("Evicting client {}: it costs {bytes} bytes.", id.serial);
+            tracing::warn!("Evicting client {}: it uses {bytes} bytes.", id.serial);
             self.shared.stats.evicted_clients.add(1);
             self.cut(id);
         }
@@ -371,8 +371,8 @@ impl Core {
         let Some(client) = self.clients.get(id) else { return };
         tracing::warn!(
             "Client addr={} scheduled to be closed ASAP for overcoming of output buffer limits: \
-             {bytes} bytes would wait for it. `client-output-buffer-limit` says how many may, and \
-             a single reply must fit into the memory that is left.",
+             {bytes} bytes would be pending. See `client-output-buffer-limit`; a single reply \
+             must also fit into the available memory.",
             client.address
         );
         self.shared.stats.output_buffer_disconnections.add(1);

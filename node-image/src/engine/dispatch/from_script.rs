@@ -50,7 +50,7 @@ const READ_ONLY: CommandError =
 const NOT_LOCAL: CommandError =
     CommandError::new("ERR Script attempted to access a non local key in a cluster node");
 const BEING_HANDED_OVER: CommandError =
-    CommandError::new("TRYAGAIN The slot of a key is just being handed over to another node");
+    CommandError::new("TRYAGAIN The slot of a key is being transferred to another node");
 const CROSS_SLOTS: CommandError =
     CommandError::new("ERR Script attempted to access keys that do not hash to the same slot");
 

@@ -180,7 +180,7 @@ impl Batch<'_> {
                 Some(ran)
             }
             Err(error) => {
-                tracing::debug!("a client sent what is no request: {error}");
+                tracing::debug!("protocol error from a client: {error}");
                 self.reply.error(&format!("ERR {error}"));
                 core.shared.stats.error_replies.add(1);
                 core.observed.error("ERR");

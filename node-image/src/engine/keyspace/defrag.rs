@@ -80,7 +80,9 @@ pub(crate) fn cron(core: &mut Core) {
         state.waste_bytes = None;
     } else if state.waste_bytes.is_none_or(|before| before.abs_diff(waste) > before / NOTABLE_PART)
     {
-        tracing::info!("Keys are moved together: {waste} bytes lie unused beside {used}.");
+        tracing::info!(
+            "Starting active defragmentation: {waste} bytes are wasted, {used} are in use."
+        );
         // What began at some pace is finished at it.
         state.share = if state.waste_bytes.is_some() { state.share.max(share) } else { share };
         (state.run, state.waste_bytes) = (Some(Defrag::default()), Some(waste));

@@ -239,7 +239,7 @@ pub(super) fn begin(
     }
     let me = core.routing.my_id;
     if slots.iter().any(|slot| core.routing.owner(slot).is_none_or(|owner| owner.id != me)) {
-        return Err("this node does not own the slots any more".to_owned());
+        return Err("this node no longer owns the slots".to_owned());
     }
     core.end_unit();
     let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
@@ -405,9 +405,9 @@ fn follow(core: &mut Core, job: u64) {
         let _ = export.feed.send(ExportChunk::Effects(db, bytes));
     }
     if !is_whole {
-        spoil(core, job, "all keys were flushed or exchanged");
+        spoil(core, job, "the database was flushed or swapped");
     } else if export.flow.own_changes() > LOST_BYTES {
-        spoil(core, job, "the target does not take what is written");
+        spoil(core, job, "the target cannot keep up with writes");
     }
 }
 

@@ -56,10 +56,10 @@ const RESUME_MS: i64 = RESUME_FOR.as_millis() as i64 + 1000;
 const CLIENTS_COUNT_MS: i64 = 100;
 
 const NO_IMPORT: CommandError =
-    CommandError::new("ERR no slots are on their way on this connection");
+    CommandError::new("ERR no slot import is in progress on this connection");
 
 /// Why an attempt ended whose source has gone.
-const SOURCE_LEFT: &str = "the source has ended the attempt: see there why";
+const SOURCE_LEFT: &str = "the source aborted the migration; see its log for the reason";
 
 /// How long a claim waits for the disk in a test that wants it to.
 const SLOW_DISK: Duration = Duration::from_secs(5);
@@ -133,7 +133,7 @@ pub(crate) fn begin(
     // Nothing that the source could wait for: it is told at once, and whoever gave the order can
     // name the node that serves now.
     if core.replication.is_replica() || core.routing.lame {
-        return Err(CommandError::new("ERR this node is no primary that could take slots"));
+        return Err(CommandError::new("ERR this node is not a primary that can import slots"));
     }
     let foreign = |slot| core.routing.owner(slot).is_none_or(|owner| owner.id != source);
     if let Some(slot) = slots.iter().find(|slot| foreign(*slot)) {
@@ -144,7 +144,9 @@ pub(crate) fn begin(
     });
     if core.migrations.imports.slots().intersects(&slots) {
         // An earlier attempt, whose connection this core has not seen end yet.
-        return Err(CommandError::text(format!("{LATER} some of the slots are on their way")));
+        return Err(CommandError::text(format!(
+            "{LATER} some of the slots are already being imported"
+        )));
     }
     if slots.iter().any(|slot| core.routing.importing_from(slot).is_some()) {
         return Err(CommandError::new("ERR some of the slots are being imported by SETSLOT"));
@@ -153,7 +155,9 @@ pub(crate) fn begin(
     if slots.iter().any(|slot| core.store.slot_len(slot) > 0) || lost_slots::any_of(core, &slots) {
         lost_slots::lose(core, &slots);
         core.migrations.lost.hurry();
-        return Err(CommandError::text(format!("{LATER} the slots are still being emptied here")));
+        return Err(CommandError::text(format!(
+            "{LATER} old keys of the slots are still being deleted"
+        )));
     }
     let job = Job::import(name, slots.clone(), (source, core.routing.my_id));
     let job = Arc::new(job.map_err(|error| CommandError::text(format!("ERR {error}")))?);
@@ -214,7 +218,7 @@ pub(crate) fn resume(
     let is_free = imports.of(client).is_none();
     let named = imports.0.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
     let Some((place, import)) = named.and_then(|import| Some((import.place?, import))) else {
-        return Err(CommandError::new("ERR no such migration can be resumed here"));
+        return Err(CommandError::new("ERR no such migration to resume"));
     };
     (import.is_cut_off, import.waits_until_ms) = (false, None);
     let former = std::mem::replace(&mut import.client, client);
@@ -246,7 +250,7 @@ fn run_all(
     Stream { client, input: stream, parser: &mut Parser::new(), at: &mut at }
         .run(core, |core, args, _| core.apply_imported(client, slots, args))?;
     if at < stream.len() {
-        return Err(CommandError::new("ERR the stream of a migration makes no sense"));
+        return Err(CommandError::new("ERR invalid migration stream"));
     }
     Ok(())
 }
@@ -339,7 +343,7 @@ pub(super) fn on_client_closed(core: &mut Core, client: ClientId) {
     if import.place.is_some() {
         import.waits_until_ms = Some(core.now_ms + RESUME_MS);
     } else if import.arrival.abandoned() == Verdict::Drop {
-        tracing::warn!("A slot migration from {} broke off.", import.source);
+        tracing::warn!("A slot migration from {} was interrupted.", import.source);
         drop_where(core, SOURCE_LEFT, |import| import.client == client);
     }
 }
@@ -353,7 +357,7 @@ pub(super) fn before_routing(core: &mut Core, map: &SlotMap) {
         import.arrival == Arrival::Flowing && import.slots.iter().any(comes)
     };
     if core.migrations.imports.0.iter().any(is_overtaken) {
-        drop_where(core, "some of the slots come by SETSLOT", is_overtaken);
+        drop_where(core, "some of the slots are being imported with SETSLOT", is_overtaken);
     }
 }
 
@@ -368,7 +372,7 @@ pub(super) fn on_routing(core: &mut Core) {
         imports.into_iter().partition(|import| import.slots.is_subset(&mine));
     core.migrations.imports.0 = left;
     for import in done {
-        tracing::info!("Took {} slots over from {}.", import.slots.len(), import.source);
+        tracing::info!("Imported {} slots from {}.", import.slots.len(), import.source);
         count(core, &import);
         import.job.ended(JobState::Success, String::new());
         // The bus thread's answer may be on its way still.
@@ -377,7 +381,7 @@ pub(super) fn on_routing(core: &mut Core) {
         }
     }
     let routing = std::sync::Arc::clone(&core.routing);
-    drop_where(core, "the slots belong to another node by now", |import| {
+    drop_where(core, "the slots now belong to another node", |import| {
         let moved = |slot| routing.owner(slot).is_none_or(|owner| owner.id != import.source);
         // A claim that was answered and is none has lost to a newer one.
         let is_open = import.arrival != Arrival::Flowing && import.wanted.is_some();
@@ -404,14 +408,14 @@ pub(super) fn cron(core: &mut Core) {
     let now_ms = core.now_ms;
     let is_over = |import: &Import| import.waits_until_ms.is_some_and(|until| until < now_ms);
     if core.migrations.imports.0.iter().any(is_over) {
-        tracing::warn!("A slot migration broke off, and its source has not come back.");
+        tracing::warn!("A slot migration was interrupted, and its source did not reconnect.");
         drop_where(core, SOURCE_LEFT, is_over);
     }
 }
 
 /// All keys here are about to be flushed, those on their way in included: their source begins anew.
 pub(super) fn before_flush(core: &mut Core) {
-    drop_where(core, "all keys here were flushed", |_| true);
+    drop_where(core, "this node was flushed", |_| true);
 }
 
 /// Ends attempts: what came is deleted.

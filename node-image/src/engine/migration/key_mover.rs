@@ -63,13 +63,13 @@ impl KeyMovers {
         let answer = to_core.clone();
         self.running += 1;
         let begun = if self.running > RUNNING_MAX {
-            Err(std::io::Error::other("too many MIGRATE commands run at the same time"))
+            Err(std::io::Error::other("too many concurrent MIGRATE commands"))
         } else {
             let thread = std::thread::Builder::new().name("migrate".to_owned());
             thread.spawn(move || deliver(freight, kept, &answer))
         };
         if let Err(error) = begun {
-            let result = Err(format!("ERR failed to begin: {error}"));
+            let result = Err(format!("ERR failed to start MIGRATE: {error}"));
             let order = KeyRequest::Delivered {
                 lock,
                 arrived: Vec::new(),

@@ -15,7 +15,7 @@ use crate::messages::reply::{AnswerToken, CommandError};
 use crate::net::restore::PackedKey;
 
 /// What MIGRATE says of a key that something wrote while it was on its way.
-const CHANGED: &str = "IOERR a key changed while it was on its way; it stays on this node";
+const CHANGED: &str = "IOERR a key changed while it was being migrated; it stays on this node";
 
 /// Keys that are on their way to another node, and *suspects*: keys of which another node has an
 /// old copy. A suspect is served here, also when it is deleted here: were its client sent to the
@@ -193,7 +193,7 @@ pub(crate) fn take_named(
     keys: &[&[u8]],
 ) -> Result<Option<Batch>, CommandError> {
     if keys.iter().any(|key| core.migrations.locks.holds(db, key)) {
-        return Err(CommandError::new("TRYAGAIN A key is on its way to another node already"));
+        return Err(CommandError::new("TRYAGAIN A key is already being migrated to another node"));
     }
     let packed: Vec<PackedKey> = keys.iter().filter_map(|key| pack(core, db, key)).collect();
     if packed.is_empty() {

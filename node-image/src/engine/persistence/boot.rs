@@ -124,7 +124,7 @@ fn source(core: &Core) -> Result<(Option<Manifest>, Option<Loader>), BootError> 
     let manifest = aof_files::find(&names)?;
     if manifest.is_none() && aof_files::outdates_snapshot(&names) {
         let place = names.path("");
-        tracing::warn!("What is in {} misses later changes and is not read", place.display());
+        tracing::warn!("Not loading {}: it is outdated and lacks later writes", place.display());
     }
     let loader = manifest.as_ref().map(|found| Loader::of_set(&names, found, options(core)));
     Ok((manifest, loader))
@@ -220,7 +220,7 @@ fn advice(place: Option<(&Path, u64)>) -> String {
     let Some((path, end)) = place else { return String::new() };
     format!(
         ". A replica or a backup may have newer data; `holdfast-node check-aof --fix --before={} \
-         {}` gives up this command and what follows, and keeps a copy",
+         {}` discards this command and all later ones, and keeps a backup",
         end.saturating_sub(1),
         path.display()
     )
@@ -235,7 +235,10 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
         Loaded::Entry { db, key, value, expires_at_ms, usage } => {
             let db = db as usize;
             if db >= core.store.config().databases {
-                return Err(format!("the data has a database {db}, this node has not"));
+                return Err(format!(
+                    "the data contains database {db}, which this node does not have; check \
+                     `databases` and `cluster-enabled`"
+                ));
             }
             if over == LoadTarget::Kept && core.store.contains(db, &key, core.now_ms) {
                 return Err(format!("there is a key '{}' already", key.escape_ascii()));
@@ -258,7 +261,7 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
                 if error.as_str().starts_with("ERR unknown command") {
                     return format!("Unknown command '{name}' reading the append only file");
                 }
-                format!("the append only file has a '{name}' that fails: {}", error.as_str())
+                format!("a '{name}' command in the append only file failed: {}", error.as_str())
             })?;
         }
         Loaded::Libraries(sources) => {
@@ -266,7 +269,7 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
                 if over == LoadTarget::Merge { Existing::Replace } else { Existing::Keep };
             let loaded = core.functions.put(&core.config, &sources, existing, Origin::Load);
             loaded.map_err(|error| {
-                format!("a library of functions cannot be loaded: {}", error.as_str())
+                format!("failed to load a function library: {}", error.as_str())
             })?;
         }
         // A file that is read again later (DEBUG LOADAOF) tells the log nothing new.
@@ -384,7 +387,7 @@ fn reopen_log(core: &mut Core, set: &mut AofSet) -> Result<(), AofError> {
     match set.append_whole(&line).and_then(|()| set.sync()) {
         Err(error) if !error.is_final() => {
             // A full disk is no reason not to serve what is on it.
-            tracing::warn!("The replication id is given up: {error}");
+            tracing::warn!("Starting with a new replication id: {error}");
             replication::resume::begin_anew(core);
             Ok(())
         }

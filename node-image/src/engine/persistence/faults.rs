@@ -64,7 +64,7 @@ fn fault(core: &Core) -> Option<DiskFault> {
         return fault(format!("cannot persist writes: {error}"), true);
     }
     if core.persistence.held.is_stalled {
-        return fault("cannot persist writes: the disk does not respond".to_owned(), false);
+        return fault("cannot persist writes: the disk is not responding".to_owned(), false);
     }
     if let Some(error) = core.persistence.save.error()
         && !core.config.save_points().is_empty()

@@ -220,7 +220,10 @@ fn detect_stall(core: &mut Core) {
     } else if core.now_ms - *held.waiting_since_ms.get_or_insert(core.now_ms) >= STALLED_MS
         && !std::mem::replace(&mut held.is_stalled, true)
     {
-        tracing::warn!("The disk does not respond. Writes wait for it; reads no longer do.");
+        tracing::warn!(
+            "The disk is not responding. Writes will wait for it; reads are served without \
+             waiting."
+        );
         take(&mut held.clients).into_iter().for_each(|id| core.want_flush(id));
     }
 }

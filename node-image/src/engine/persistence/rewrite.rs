@@ -200,7 +200,8 @@ fn end(core: &mut Core, result: Result<(), String>) {
             aof.retry_at_ms = now_ms + rest_ms(rewrite.is_first, aof.failures);
             aof.failures += u32::from(rewrite.is_first);
             if !is_whole && aof.is_promised {
-                aof.lost = Some(format!("no append only file holds the data: {error}"));
+                aof.lost =
+                    Some(format!("the data is not persisted in any append only file: {error}"));
             }
         }
     }

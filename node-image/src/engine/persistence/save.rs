@@ -211,7 +211,7 @@ pub fn cancel(core: &mut Core) -> bool {
     if !core.persistence.save.is_running() {
         return replication::cancel_snapshots(core);
     }
-    tracing::info!("Background saving is given up, as a client has asked for");
+    tracing::info!("Background saving cancelled at a client's request");
     give_up(core);
     true
 }
@@ -314,7 +314,7 @@ pub(super) fn cron(core: &mut Core) {
         Some((seconds, _)) => tracing::info!("{changes} changes in {seconds} seconds. Saving..."),
         // Nobody may write, so that no save point would ever be reached.
         None if refuses_write(core) => tracing::info!("The last snapshot failed. Saving..."),
-        None if is_due => tracing::info!("No snapshot holds this data yet. Saving..."),
+        None if is_due => tracing::info!("The dataset has no snapshot yet. Saving..."),
         None => return,
     }
     if let Err(error) = begin(core) {

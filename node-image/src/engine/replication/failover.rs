@@ -65,7 +65,7 @@ pub fn begin(core: &mut Core, order: FailoverRequest) -> Result<(), CommandError
             }
         }
     }
-    tracing::info!("FAILOVER requested: writes wait until a replica has everything.");
+    tracing::info!("FAILOVER requested: writes are paused until a replica has caught up.");
     let until_ms = order.timeout_ms.map(|timeout_ms| core.now_ms.saturating_add(timeout_ms));
     core.replication.failover = Some(Failover { order, until_ms, asks: false });
     core.pauses.set_failover(true);
@@ -127,7 +127,7 @@ pub(super) fn on_turn(core: &mut Core) {
 }
 
 fn hand_over(core: &mut Core, (host, port): (String, u16)) {
-    tracing::info!("Failover target is {host}:{port}: it is asked to take over.");
+    tracing::info!("Failover target is {host}:{port}: asking it to take over.");
     if let Some(failover) = &mut core.replication.failover {
         failover.asks = true;
     }
@@ -139,7 +139,7 @@ fn hand_over(core: &mut Core, (host, port): (String, u16)) {
 /// The target is the primary now.
 pub(super) fn done(core: &mut Core) {
     if core.replication.failover.take().is_some() {
-        tracing::info!("Failover is over: this node is a replica.");
+        tracing::info!("Failover complete: this node is now a replica.");
         end_pause(core);
     }
 }
@@ -176,7 +176,7 @@ pub(super) fn says_that_it_is_primary(line: &[u8]) -> bool {
 /// This node's primary gives its place to this node, naming the stream that both have.
 pub fn take_over(core: &mut Core, id: &[u8]) -> Result<(), CommandError> {
     if core.is_cluster() {
-        return Err(CommandError::new("ERR PSYNC FAILOVER is not for nodes of a cluster."));
+        return Err(CommandError::new("ERR PSYNC FAILOVER is not allowed in cluster mode."));
     }
     if !core.replication.is_replica() {
         return Err(CommandError::new(IS_PRIMARY));
@@ -184,7 +184,7 @@ pub fn take_over(core: &mut Core, id: &[u8]) -> Result<(), CommandError> {
     if id != core.replication.stream_id().as_bytes() {
         return Err(CommandError::new("ERR PSYNC FAILOVER replid must match my replid."));
     }
-    tracing::info!("Failover request received from the primary: this node takes over.");
+    tracing::info!("Failover request received from the primary: taking over.");
     become_primary(core);
     Ok(())
 }

@@ -324,7 +324,7 @@ pub(crate) fn close_costliest(core: &mut Core) -> bool {
     let costliest = feed.asked().filter_map(cost).max();
     let Some((bytes, client)) = costliest.filter(|(bytes, _)| *bytes > usual) else { return false };
     tracing::warn!(
-        "Disconnecting replica {}: {bytes} bytes wait for it, and the memory limit is near.",
+        "Disconnecting replica {}: {bytes} bytes are pending for it, and the memory limit is near.",
         name(core, client)
     );
     core.shared.stats.output_buffer_disconnections.add(1);

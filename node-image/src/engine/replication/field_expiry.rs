@@ -66,8 +66,8 @@ pub(super) fn on_turn(core: &mut Core) {
     };
     for client in without_fields(core, follows) {
         tracing::warn!(
-            "Replica {} is cut off: there are hashes with field expiry now, which it cannot hold; \
-             it must be Valkey 9 or later",
+            "Disconnecting replica {}: the dataset now has hashes with field expiry, which \
+             require Valkey 9 or later",
             name(core, client)
         );
         if let Some(replica) = core.replication.feed.get_mut(client) {
@@ -85,8 +85,8 @@ pub(super) fn refuse_waiting(core: &mut Core) {
     }
     for client in without_fields(core, |one| one.stage == Stage::Waiting) {
         tracing::warn!(
-            "Replica {} is not synchronized: there are hashes with field expiry (RDB type 22), \
-             which it cannot hold; it must be Valkey 9 or later",
+            "Cannot synchronize replica {}: the dataset has hashes with field expiry (RDB type \
+             22), which require Valkey 9 or later",
             name(core, client)
         );
         let error = &b"-ERR the data has hashes with field expiry, which only Valkey 9 and later \

@@ -63,7 +63,7 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_told: bool)
     let Some(replica) = feed.get_mut(client) else { return false };
     replica.stage = Stage::FromFile;
     replica.given = from;
-    tracing::info!("A replica gets what it lacks behind offset {from} from the append only file");
+    tracing::info!("Sending a replica the writes after offset {from} from the append only file");
     let (owes, gathered) = (false, None);
     feed.from_file.push(FromFile { run, client, reader, is_told, owes, gathered });
     true
@@ -78,7 +78,9 @@ pub fn on_piece(core: &mut Core, run: u64, piece: Result<LogChunk, String>) {
     let piece = match piece {
         Ok(piece) => piece,
         Err(error) => {
-            tracing::info!("The append only file does not go on from there: {error}");
+            tracing::info!(
+                "Cannot continue the partial resynchronization from the append only file: {error}"
+            );
             if fed.is_told {
                 core.close(client);
             } else {

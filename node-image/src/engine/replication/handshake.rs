@@ -76,7 +76,7 @@ pub(super) fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
             let fine =
                 [&b"+"[..], b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-MISCONF"];
             if !fine.iter().any(|start| line.starts_with(start)) {
-                return Err(format!("the primary answers PING by '{text}'"));
+                return Err(format!("unexpected reply to PING from the primary: '{text}'"));
             }
         }
         Some(kind @ (StepKind::Auth | StepKind::PeerAuth)) if line.starts_with(b"-") => {
@@ -128,7 +128,10 @@ pub(super) fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
             // The log must have room to go on from there.
             let offset = offset.filter(|offset| i64::try_from(*offset).is_ok());
             let (Some(id), Some(offset)) = (id, offset) else {
-                return Err(format!("the primary's answer is '{}'", line.escape_ascii()));
+                return Err(format!(
+                    "unexpected reply from the primary: '{}'",
+                    line.escape_ascii()
+                ));
             };
             tracing::info!("Full resync from master: {id}:{offset}");
             tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
@@ -151,6 +154,6 @@ pub(super) fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
             begin_stream(core);
             Ok(())
         }
-        _ => Err(format!("the primary answers PSYNC by '{}'", line.escape_ascii())),
+        _ => Err(format!("unexpected reply to PSYNC from the primary: '{}'", line.escape_ascii())),
     }
 }

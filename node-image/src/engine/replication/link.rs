@@ -177,7 +177,7 @@ pub fn drop_link(core: &mut Core) {
     if let Some(mut socket) = following.socket.take() {
         socket.say_goodbye();
         if let Err(error) = core.registry.deregister(&mut socket) {
-            tracing::debug!("failed to stop watching the primary's socket: {error}");
+            tracing::debug!("failed to deregister the primary's socket: {error}");
         }
     }
     if following.is_streaming() {
@@ -202,7 +202,7 @@ pub(super) fn fail(core: &mut Core, why: &str) {
     if let Some(bytes) = core.replication.following.as_ref().and_then(PrimaryLink::receiving_bytes)
     {
         // It begins as Redis' line does, which alerts and tests look for.
-        tracing::warn!("Internal error in RDB reading at offset {bytes}: the old data stays");
+        tracing::warn!("Internal error in RDB reading at offset {bytes}: keeping the old data");
     }
     drop_link(core);
 }
@@ -263,7 +263,7 @@ fn connect(core: &mut Core) {
     };
     let interest = Interest::READABLE | Interest::WRITABLE;
     if let Err(error) = core.registry.register(&mut socket, TOKEN, interest) {
-        return tracing::warn!("failed to watch the primary's socket: {error}");
+        return tracing::warn!("failed to register the primary's socket: {error}");
     }
     following.socket = Some(socket);
     following.stage = Stage::Connecting;
@@ -446,7 +446,7 @@ fn answers(core: &mut Core) -> Result<(), String> {
         let Some(following) = &mut core.replication.following else { return Ok(()) };
         let Some(end) = following.input.iter().position(|byte| *byte == b'\n') else {
             let hopeless = following.input.len() > LINE_BYTES_MAX;
-            return if hopeless { Err("the primary's answer has no end".into()) } else { Ok(()) };
+            return if hopeless { Err("the primary's reply is too long".into()) } else { Ok(()) };
         };
         let line: Vec<u8> = following.input.drain(..=end).collect();
         let line = line.trim_ascii_end();

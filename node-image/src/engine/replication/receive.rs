@@ -91,7 +91,7 @@ impl Receive {
                 self.buffer.extend_from_slice(bytes);
                 self.mark()
             }
-            State::Done => Err("bytes came for a snapshot that is complete".into()),
+            State::Done => Err("received data after the end of the snapshot".into()),
         }
     }
 
@@ -107,12 +107,12 @@ impl Receive {
         let line: Vec<u8> = self.buffer.drain(..=end).collect();
         let line = line.trim_ascii_end();
         let end = if let Some(mark) = line.strip_prefix(b"$EOF:") {
-            End::Mark(mark.try_into().map_err(|_| "the snapshot's mark is not one")?)
+            End::Mark(mark.try_into().map_err(|_| "the snapshot's EOF mark is invalid")?)
         } else {
             let digits = line.strip_prefix(b"$").and_then(|d| std::str::from_utf8(d).ok());
             let length = digits.and_then(|digits| digits.parse().ok());
             let text = line.escape_ascii();
-            End::Length(length.ok_or_else(|| format!("instead of a snapshot came '{text}'"))?)
+            End::Length(length.ok_or_else(|| format!("expected a snapshot, received '{text}'"))?)
         };
         self.state = State::Body { end };
         Ok(true)
@@ -154,7 +154,7 @@ impl Receive {
         }
         let behind = self.buffer.split_off(MARK_BYTES);
         if self.buffer != mark {
-            return Err("the snapshot does not end with its mark".into());
+            return Err("the snapshot does not end with its EOF mark".into());
         }
         self.done()?;
         Ok(Some(behind))
@@ -171,7 +171,10 @@ impl Receive {
             Item::Entry { db, key, value, expires_at_ms, usage } => {
                 let db = db as usize;
                 if db >= self.store.config().databases {
-                    return Err(format!("the snapshot has a database {db}, this node has not"));
+                    return Err(format!(
+                        "the snapshot contains database {db}, which this node does not have; \
+                         check `databases`"
+                    ));
                 }
                 let expiry_ms = expires_at_ms.map(|at| i64::try_from(at).unwrap_or(i64::MAX));
                 self.store.insert(db, &key, value, expiry_ms, now_ms);

@@ -143,7 +143,7 @@ pub(super) fn gather(core: &mut Core) {
         }
     }
     for run in overgrown {
-        tracing::warn!("A full synchronisation is given up: too much was written meanwhile");
+        tracing::warn!("Full synchronization aborted: too much was written while it ran");
         close_members(core, run);
     }
 }
@@ -161,7 +161,10 @@ pub(super) fn catch_up(core: &mut Core) {
     }
     for (client, run) in ready {
         if let Err(error) = give_gathered(core, client, run) {
-            tracing::warn!("failed to read what replica {} lacks: {error}", name(core, client));
+            tracing::warn!(
+                "failed to read the pending writes of replica {}: {error}",
+                name(core, client)
+            );
             core.close(client);
         }
     }
@@ -209,7 +212,7 @@ pub fn cancel_snapshots(core: &mut Core) -> bool {
     let runs: Vec<u64> =
         runs.filter(|run| !members(feed, *run, Stage::Snapshot).is_empty()).collect();
     for run in &runs {
-        tracing::info!("A full synchronisation is given up, as a client has asked for");
+        tracing::info!("Full synchronization aborted at a client's request");
         close_members(core, *run);
     }
     !runs.is_empty()
@@ -238,7 +241,7 @@ pub(super) fn begin_waiting(core: &mut Core) {
             continue;
         }
         if let Err(error) = begin_group(core, &waiting, knows_mark, parts) {
-            tracing::error!("failed to begin a full synchronisation: {error}");
+            tracing::error!("failed to start a full synchronization: {error}");
             for client in waiting {
                 core.close(client);
             }
@@ -315,8 +318,8 @@ pub(super) fn give_up_slow(core: &mut Core, timeout_ms: i64) {
     }
     for (client, read) in slow {
         tracing::warn!(
-            "The full synchronisation of replica {} is given up: writers wait because of it, and \
-             it has read only {read} bytes in {} seconds",
+            "Full synchronization of replica {} aborted: it is delaying writes, and has read only \
+             {read} bytes in {} seconds",
             name(core, client),
             timeout_ms / 1000
         );
@@ -344,9 +347,8 @@ pub fn on_snapshot_piece(core: &mut Core, run: u64, bytes: Vec<u8>) {
         if bytes_max > 0 && group.whole.bytes > bytes_max {
             group.whole = SharedBuffer::default();
             tracing::warn!(
-                "A full synchronisation is given up: its replicas do not understand 'capa eof', \
-                 and the snapshot that had to be gathered for them has more bytes than their \
-                 output buffer limit ({bytes_max}) allows"
+                "Full synchronization aborted: the replicas do not support 'capa eof', and the \
+                 snapshot buffered for them exceeds their output buffer limit ({bytes_max} bytes)"
             );
             close_members(core, run);
         }
@@ -366,7 +368,7 @@ pub fn on_snapshot_piece(core: &mut Core, run: u64, bytes: Vec<u8>) {
 /// A snapshot is complete, or failed.
 pub fn on_snapshot_ended(core: &mut Core, run: u64, result: Result<u64, String>) {
     if let Err(error) = result {
-        tracing::error!("failed to make a snapshot for replicas: {error}");
+        tracing::error!("failed to create a snapshot for replicas: {error}");
         return close_members(core, run);
     }
     let clients = members(&core.replication.feed, run, Stage::Snapshot);

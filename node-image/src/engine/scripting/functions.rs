@@ -102,7 +102,7 @@ impl Functions {
     pub fn received(config: &Config, sources: &[Vec<u8>]) -> Result<Self, String> {
         let mut functions = Functions::default();
         functions.put(config, sources, Existing::Keep, Origin::Primary).map_err(|error| {
-            format!("a library of the primary cannot be loaded: {}", error.as_str())
+            format!("failed to load a function library from the primary: {}", error.as_str())
         })?;
         Ok(functions)
     }
@@ -149,7 +149,7 @@ impl Functions {
         if let Some(engine) = &self.engine
             && let Err(error) = engine.lua().gc_collect()
         {
-            tracing::warn!("failed to collect what libraries have left: {error}");
+            tracing::warn!("Lua garbage collection for functions failed: {error}");
         }
     }
 

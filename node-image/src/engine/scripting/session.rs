@@ -41,7 +41,7 @@ const ORDER_BYTES_MAX: usize = 64 << 10;
 const BOUND: Bound = Bound { bytes_max: LUA_BYTES_MAX, has_memory: memory::has_room_for };
 
 const REPLY_TOO_LARGE: CommandError =
-    CommandError::new("ERR the reply is larger than the memory that scripts have");
+    CommandError::new("ERR the reply exceeds the memory limit for scripts");
 
 /// What is to be run.
 pub struct Program {
@@ -138,7 +138,7 @@ fn begin_to_debug(ctx: &Ctx<'_>, program: &Program) -> Result<Option<Rc<Debugger
     }
     if ctx.in_exec || !ctx.reply.is_empty() || !client.output.is_empty() {
         return Err(CommandError::new(
-            "ERR a script is debugged outside of pipelines and transactions only",
+            "ERR a script cannot be debugged in a pipeline or a transaction",
         ));
     }
     let begun = program.engine.debug(ctx.core.scripts.text(program.name.as_bytes()));
@@ -352,7 +352,9 @@ impl Host for Session<'_, '_> {
                 self.rules.replicates = wanted == ALL;
                 None
             }
-            _ => Some("The append-only file and replicas read one log: use REPL_ALL or REPL_NONE."),
+            _ => {
+                Some("The append-only file and replicas share one log: use REPL_ALL or REPL_NONE.")
+            }
         }
     }
 
@@ -455,7 +457,7 @@ mod tests {
             shutdown::on_turn(&mut core);
             assert_eq!(core.shutdown.is_under_way(), ends);
             let refused = shutdown::abort(&mut core).unwrap_err();
-            assert_eq!(refused.as_str().contains("cannot be called off"), ends);
+            assert_eq!(refused.as_str().contains("cannot be aborted"), ends);
         }
     }
 }

@@ -178,17 +178,20 @@ impl Stopwatch {
         if took >= LONG_TURN
             && let Some(parts) = self.parts
         {
-            tracing::debug!("A turn of the core took {micros} microseconds{}", in_words(&parts));
+            tracing::debug!(
+                "An event loop iteration took {micros} microseconds{}",
+                in_words(&parts)
+            );
         }
     }
 }
 
-/// `, of them <n> at work: <part> <n> ...`, in microseconds.
+/// `, including <n> of CPU time: <part> <n> ...`, in microseconds.
 fn in_words(parts: &[(&'static str, Duration)]) -> String {
     let between = |from: Option<&(&str, Duration)>, to: Option<&(&str, Duration)>| {
         to.zip(from).map_or(0, |(to, from)| to.1.saturating_sub(from.1).as_micros())
     };
-    let mut text = format!(", of them {} at work:", between(parts.first(), parts.last()));
+    let mut text = format!(", including {} of CPU time:", between(parts.first(), parts.last()));
     for pair in parts.windows(2) {
         let name = pair.last().map_or("", |(name, _)| name);
         text.push_str(&format!(" {name} {}", between(pair.first(), pair.last())));

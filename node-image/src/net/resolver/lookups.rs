@@ -57,5 +57,8 @@ impl Lookups {
 /// Blocks for as long as the system's resolver takes.
 pub(crate) fn first_address(name: &str) -> Answer {
     let mut found = (name, 0).to_socket_addrs().map_err(|error| error.to_string())?;
-    found.next().map(|address| address.ip()).ok_or_else(|| "the name has no address".to_owned())
+    found
+        .next()
+        .map(|address| address.ip())
+        .ok_or_else(|| "the host name does not resolve".to_owned())
 }

@@ -4,10 +4,10 @@
 //!
 //!   stage      the move rests (DEBUG MIGRATION-HOLD)       known by the line
 //!   flowing    at the source, before the slots are closed  "Slot migration ... begins"
-//!   closed     at the source, before it says TAKE          "the slots change hands"
+//!   closed     at the source, before it says TAKE          "transferring slot ownership"
 //!   told       at the target, before it claims them        the same
 //!   claiming   at the target, while the disk writes        "Taking ... slots over"
-//!   leaving    nowhere: the source deletes its keys        "Took ... slots over"
+//!   leaving    nowhere: the source deletes its keys        "Imported ... slots"
 //!
 //! Afterwards each key must be there once, and all nodes must name one owner. What is lost of the
 //! writes of the last moment is the asynchronous window of a killed primary. Not known here: whose
@@ -71,9 +71,9 @@ impl Stage {
     fn line(self) -> (&'static str, bool) {
         match self {
             Stage::Flowing => ("Slot migration ", false),
-            Stage::Closed | Stage::Told => ("the slots change hands", false),
+            Stage::Closed | Stage::Told => ("transferring slot ownership", false),
             Stage::Claiming => ("Taking ", true),
-            Stage::Leaving => ("Took ", true),
+            Stage::Leaving => ("Imported ", true),
         }
     }
 }

@@ -143,12 +143,12 @@ impl Case {
 mod tests {
     use super::*;
 
-    /// A test of the node generates docs/commands.md from its command table.
+    /// A test of the node generates docs/reference/commands.md from its command table.
     #[test]
     fn every_command_has_a_case_or_an_exclusion() {
-        let page = include_str!("../../../../docs/commands.md");
+        let page = include_str!("../../../../docs/reference/commands.md");
         let (mut commands, mut containers) = (Vec::new(), Vec::new());
-        for row in page.split("## missing").next().unwrap().lines() {
+        for row in page.split("## Unsupported").next().unwrap().lines() {
             let Some(row) = row.strip_prefix("| `") else { continue };
             let words: Vec<&str> = row.split('`').next().unwrap().split(' ').collect();
             if words.len() == 1 {

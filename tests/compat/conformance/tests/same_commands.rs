@@ -41,7 +41,7 @@ const LATER_ON_PURPOSE: &[(&str, &str)] = &[
 ];
 
 /// Older commands for which Valkey describes words that we do not: COMMAND DOCS tells what Redis
-/// 7.0 has, and `docs/commands.md` the rest.
+/// 7.0 has, and `docs/reference/commands.md` the rest.
 const WORDS_ON_PURPOSE: &[(&str, &str)] = &[
     ("bgsave arguments", "CANCEL is taken"),
     ("bitop arguments", "for Redis 7.0 the operation is any string"),
@@ -68,7 +68,7 @@ fn words_of(arguments: &str) -> BTreeSet<&str> {
     found
 }
 
-/// What only servers of Valkey have, and why; `docs/commands.md` says the same.
+/// What only servers of Valkey have, and why; `docs/reference/commands.md` says the same.
 const ELSEWHERE: &[&str] = &["module|", "client|import-source", "cluster|syncslots"];
 
 fn text(reply: &Reply) -> String {

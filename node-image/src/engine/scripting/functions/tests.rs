@@ -123,7 +123,10 @@ fn loading_is_bounded_in_time_and_in_what_it_registers() {
          callback = function() end, description = d}} end"
     );
     let error = put(&mut functions, &[library("l", &many)], Existing::Keep).unwrap_err();
-    assert!(error.ends_with("the library registers more than it may"), "{error}");
+    assert!(
+        error.ends_with("the library exceeds the size limit for registered functions"),
+        "{error}"
+    );
     assert!(functions.is_empty());
 }
 
