@@ -1,4 +1,4 @@
-//! The program `holdfast-node`.
+//! The `holdfast-node` binary.
 
 use std::process::ExitCode;
 

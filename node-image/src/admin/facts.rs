@@ -1,6 +1,4 @@
-//! What the port tells, read from the counters that the other threads publish.
-//!
-//! Not known here: HTTP, and what is made of the facts.
+//! Collects the data for the HTTP endpoints from the counters that other threads publish.
 
 use holdfast_wire::state::{BootState, NodeRole, NodeState};
 

@@ -1,9 +1,8 @@
-//! Is the node started, alive, ready? Answers with the reason, from facts alone.
+//! The startup, liveness and readiness checks, as pure functions that return a reason.
 //!
-//! The three questions have different costs of a wrong "no". A wrong "not alive" kills a process
-//! that holds data; a wrong "not ready" only takes a node out of a Service for a moment. So
-//! liveness forgives everything but a thread that is truly stuck: a script of half a minute is no
-//! reason to kill a primary. Not known here: how the facts were read, and HTTP.
+//! A false negative costs differently for each. Failing liveness kills a process that holds data,
+//! while failing readiness only removes the node from a Service briefly. So liveness fails only for
+//! a thread that is truly stuck: a script that runs for 30 seconds must not get a primary killed.
 
 use holdfast_wire::state::{BootState, NodeRole};
 

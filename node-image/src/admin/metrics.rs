@@ -1,8 +1,7 @@
-//! The numbers of `/metrics`, in the names that redis_exporter uses where it has one.
+//! Renders `/metrics`.
 //!
-//! Known dashboards work by those names, so a number that means the same is called the same; what
-//! is ours alone begins with `holdfast_`. Everything is read at the moment of the scrape: there is
-//! no second copy that could go stale. Not known here: where the numbers come from, and HTTP.
+//! A metric that redis_exporter also has uses the same name, so existing dashboards work. The
+//! others start with `holdfast_`. All values are read at scrape time, so none can be stale.
 
 use std::fmt;
 

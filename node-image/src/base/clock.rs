@@ -1,4 +1,4 @@
-//! The time of day, read in one place.
+//! The only place that reads the wall clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

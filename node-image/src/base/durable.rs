@@ -1,7 +1,6 @@
-//! Files that are whole or not there: temporary file, fsync, rename, fsync of the directory.
+//! Atomic file replacement: temporary file, fsync, rename, fsync of the directory.
 //!
-//! After a crash at any moment the name stands for the old bytes or for the new ones, never for a
-//! part. Not known here: what the bytes say.
+//! After a crash the file has either its old or its new contents.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

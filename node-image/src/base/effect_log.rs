@@ -1,19 +1,20 @@
-//! The effect log: every change of the data, in order, as a replica must run it.
+//! The effect log: every change to the data, in order, as the commands that a replica must run.
 //!
-//! Replicas, the append-only file, slot migrations and the backlog all read this log; nothing is
-//! propagated in another way. It is a stream of RESP requests with an offset (bytes since the
-//! replication id began). The newest part stays in memory, as a ring:
+//! Replicas, the append-only file, slot migrations and the backlog all read this log, and nothing
+//! is propagated in any other way. It is a stream of RESP requests, addressed by the byte offset
+//! since the replication id began. The newest part is kept in a ring buffer:
 //!
+//! ```text
 //!   offset   start() ............ turn_start ........ end()
 //!            | backlog            | this loop turn    |
+//! ```
 //!
-//! Readers look at the log once a loop turn: [`EffectLog::turn`] has a mark for each entry of the
-//! turn, [`EffectLog::copy`] gives bytes of any part that is still there. After that the turn is
-//! closed and the ring is cut to its size. Its room is taken from the start, so that a node does
-//! not grow by it later; only a turn that writes more than all of it makes it larger for a while.
+//! Readers visit the log once per event loop turn. [`EffectLog::turn`] lists the turn's entries,
+//! and [`EffectLog::copy`] returns any range that is still present. Then the turn is closed and the
+//! ring is trimmed. The ring is allocated up front, so the node does not grow later. Only a turn
+//! that writes more than its size enlarges it, temporarily.
 //!
-//! A reply may depend on the log: [`EffectLog::released`] says up to which offset replies may
-//! leave. Not known here: clients, files, and who follows.
+//! [`EffectLog::released`] is the offset up to which dependent replies may be sent.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Replies as text: for people as `redis-cli` shows them, for programs as they are.
+//! Formats replies as text: like `redis-cli` for people, and raw for programs.
 
 use holdfast_wire::resp::request::push_quoted;
 use holdfast_wire::resp::value::Value;

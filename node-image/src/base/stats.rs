@@ -1,8 +1,7 @@
-//! Counters that any thread may read: INFO, `HOLDFAST STATE`, /metrics.
+//! Counters that any thread may read, for INFO, `HOLDFAST STATE` and `/metrics`.
 //!
-//! The core writes them, with relaxed ordering: each number is right by itself, two numbers need
-//! not be of the same moment. Counters have the core's thread as their only writer, so that adding
-//! to one needs no locked instruction. Not known here: how they are shown.
+//! They use relaxed ordering: each is correct by itself, but two may be from different moments. The
+//! command thread is the only writer, so an increment needs no locked instruction.
 
 pub(crate) mod disk_status;
 

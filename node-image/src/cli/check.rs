@@ -1,10 +1,8 @@
-//! `holdfast-node check-aof | check-rdb [--fix] FILE`: looks at files of a node that does not run.
-//! `--before=OFFSET` takes an append-only file for damaged there, where a start says that a command
-//! fails.
+//! `holdfast-node check-aof | check-rdb [--fix] FILE`: checks the files of a stopped node.
 //!
-//! It reads as a start does, and says what a start would say. `--fix` keeps what stands before the
-//! damage and gives up the rest: first the file is copied beside itself, then it is changed, so
-//! that nothing is lost by trying. Not known here: what the commands and values mean.
+//! It reads them as startup does, and reports the same errors. `--fix` makes a backup, then keeps
+//! the data before the damage and discards the rest. `--before=OFFSET` treats an AOF as damaged at
+//! that offset, for a command that fails during startup.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};

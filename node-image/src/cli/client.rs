@@ -1,9 +1,8 @@
-//! `holdfast-node cli [WORD ...]`: a prompt at the node of this pod, or one command.
+//! `holdfast-node cli [COMMAND ...]`: an interactive prompt, or one command, for this pod's node.
 //!
-//! The image holds nothing but this program, so it is its own client: it reads the node's
-//! configuration for ports, password and certificates, follows redirections as a cluster's client
-//! does, and shows replies as `redis-cli` does. `kubectl holdfast cli` runs it.
-//! Not known here: what commands mean.
+//! The image contains only this binary, so it is its own client. It reads ports, password and
+//! certificates from the node's configuration, follows cluster redirects, and prints replies like
+//! `redis-cli`. `kubectl holdfast cli` runs it.
 
 use std::collections::HashMap;
 use std::io::{self, BufRead, IsTerminal, Read, Write};

@@ -1,8 +1,8 @@
-//! From arguments to a running node.
+//! Starts a node from its command-line arguments.
 //!
-//! Order matters: configuration, log, sockets (a taken port ends the start before anything is
-//! written), data directory, disk thread, bus thread (so that a node that loads for minutes is not
-//! a dead node), data, clients. Not known here: what the parts do.
+//! The order matters: configuration, log, sockets, data directory, disk thread, bus thread, data,
+//! clients. Sockets come early so that a port conflict aborts before anything is written. The bus
+//! thread precedes the data so that a node that loads for minutes does not appear dead.
 
 pub(crate) mod certificates;
 

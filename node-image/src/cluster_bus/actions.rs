@@ -1,6 +1,4 @@
-//! Carries out what the value wants, in the order of the fields of [`Ready`].
-//!
-//! Not known here: why it wants it.
+//! Executes what the state machine requests, in the order of the fields of [`Ready`].
 
 use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Ready, RoleChange};
 

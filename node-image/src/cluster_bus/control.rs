@@ -1,14 +1,13 @@
-//! The control port: RESP connections of the operator, served by the bus thread.
+//! The control port: the operator's RESP connections.
 //!
-//! It answers whatever the cores do, because no core is needed for it. There is one internal user,
-//! `holdfast`; nothing but AUTH is understood before that. A connection that has named a fencing
-//! token keeps it, and an order that changes something is refused on a connection whose token is
-//! lower than the highest one that this node has seen: a leader that has been replaced and does
-//! not know it can look, but not touch. A token is durable before it is answered, so that the next
-//! life of the node refuses lower ones, too.
+//! The bus thread serves it, so it responds even while the command thread is busy. There is one
+//! internal user, `holdfast`, and only AUTH is accepted before authentication.
 //!
-//! Requests of one connection are carried out one after the other; the next is read when the last
-//! is answered. Not known here: what the orders do (`control_commands.rs`).
+//! A connection keeps the fencing token that it presented. A mutating command is refused if that
+//! token is lower than the highest that this node has seen, so a deposed operator can read but not
+//! change anything. A token is durable before it is acknowledged, and thus survives a restart.
+//!
+//! A connection's requests run one at a time (`control_commands.rs`).
 
 pub mod request;
 

@@ -1,6 +1,4 @@
-//! Carries out what the control port understood.
-//!
-//! Not known here: sockets, passwords, fencing (`control.rs`).
+//! Executes the requests of the control port. `control.rs` handles authentication and fencing.
 
 use holdfast_cluster::Event;
 use holdfast_wire::resp::ReplyBuf;

@@ -1,7 +1,7 @@
-//! The bus thread's loop, a turn at a time.
+//! The bus thread's event loop.
 //!
-//! Everything that happens becomes an event in one queue; the queue is emptied before the next
-//! look at the sockets. Not known here: how what follows is carried out (`actions.rs`).
+//! Everything that happens becomes an event in one queue, which is drained before the sockets are
+//! polled again. `actions.rs` executes the results.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

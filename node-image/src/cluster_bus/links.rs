@@ -1,10 +1,8 @@
 //! The connections of the cluster bus.
 //!
-//! A link is one TCP connection; the [`LinkId`] says who opened it. Frames that may go only after
-//! nodes.conf is durable are held here, beside the links, so that heartbeats on the same link are
-//! not held up. Every buffer is bounded, and a link that does not keep to the bounds is closed.
-//!
-//! Not known here: what a frame says, and when a link is wanted.
+//! A link is one TCP connection, and its [`LinkId`] tells which side opened it. Frames that wait
+//! for nodes.conf to be durable are held outside the link's buffer, so they do not delay
+//! heartbeats. Every buffer is bounded, and a link that exceeds a bound is closed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io;

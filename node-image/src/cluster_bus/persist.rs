@@ -1,12 +1,13 @@
-//! nodes.conf on its way to the disk.
+//! Queues nodes.conf for writing.
 //!
-//! Each text is the whole file, so of the texts that wait only the newest matters, and one at a
-//! time is being written:
+//! Each text is the whole file, so only the newest waiting one matters. One is written at a time:
 //!
-//!   wish 7 ── being written      wish 8 ── replaced by 9      wish 9 ── waits
+//! ```text
+//!   text 7 ── being written      text 8 ── replaced by 9      text 9 ── waiting
+//! ```
 //!
-//! When 9 is durable, so are 7 and 8. A text that could not be written is tried again: the disk
-//! may be full for a moment only, and until then the node does not vote. Not known here: files.
+//! When 9 is durable, so are 7 and 8. A failed write is retried, because the disk may be full only
+//! briefly. The node does not vote until it succeeds.
 
 use holdfast_cluster::{Persist, Ticket};
 

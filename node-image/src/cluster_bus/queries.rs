@@ -1,7 +1,7 @@
-//! Questions to the cluster and their answers.
+//! Sends queries to the cluster state machine and routes its answers.
 //!
-//! A question gets a number; the value answers by that number, sometimes only after nodes.conf is
-//! durable. Not known here: how an answer looks in RESP (`messages/cluster_reply.rs`).
+//! Each query has a number, which its answer repeats. Some answers wait until nodes.conf is
+//! durable.
 
 use holdfast_cluster::command::{ClusterCommand, Reply};
 use holdfast_cluster::{Answer, CommandFacts, Event, Ticket, Token};

@@ -1,8 +1,8 @@
-//! From configuration to a running bus thread.
+//! Starts the bus thread from the configuration.
 //!
-//! Sockets are opened first, so that a taken port ends the start before anything is written; the
-//! thread starts before the data is loaded, so that a node that loads for minutes is not a dead
-//! node. Not known here: what the thread does.
+//! Sockets are opened first, so that a port conflict aborts startup before anything is written. The
+//! thread starts before the data is loaded, so that a node that loads for minutes does not appear
+//! dead.
 
 use std::net::IpAddr;
 use std::path::Path;

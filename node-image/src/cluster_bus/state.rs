@@ -1,8 +1,7 @@
-//! What a node tells about itself: `HOLDFAST STATE`, /metrics, the probes.
+//! Publishes the node's state for `HOLDFAST STATE`, `/metrics` and the probes.
 //!
-//! The bus thread makes a [`NodeState`] from the cluster value and from the counters that the core
-//! publishes; others read the newest one through [`crate::messages::shared::bus_view::BusView`]
-//! without a lock. Not known here: how it is shown.
+//! The bus thread builds a [`NodeState`] from the cluster state and the command thread's counters.
+//! Other threads read the latest one without a lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

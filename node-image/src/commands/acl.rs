@@ -1,6 +1,4 @@
-//! ACL: users, their rules, and what was refused.
-//!
-//! Not known here: what rules mean (see [`crate::engine::acl`]).
+//! The ACL command. `engine/acl.rs` implements the rules.
 
 mod show;
 mod table;

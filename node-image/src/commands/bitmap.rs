@@ -1,4 +1,4 @@
-//! Commands of the family "bitmap": the table, and what both halves of the code share.
+//! The table of bitmap commands, and their shared helpers.
 
 mod basic;
 mod field;

@@ -1,10 +1,8 @@
-//! List commands that wait for an element.
+//! Blocking list commands.
 //!
-//! Each first tries what its sister that does not wait would do. When there is nothing to take it
-//! tells on which keys it waits, and is run again, from the start, whenever one of them was
-//! written. What it then takes reaches replicas as the sister's command.
-//!
-//! Not known here: queues of waiting clients and time.
+//! Each first tries its non-blocking variant. If there is no element, it names the keys to block
+//! on, and runs again from the start whenever one is written. It is replicated as the non-blocking
+//! variant.
 
 use std::collections::HashSet;
 

@@ -1,6 +1,4 @@
-//! CLIENT: looking at connections, naming them, ending them, pausing them.
-//!
-//! Not known here: sockets.
+//! The CLIENT command: inspects, names, closes and pauses connections.
 
 mod filter;
 pub(crate) mod listing;

@@ -1,9 +1,8 @@
-//! CLUSTER on the client port.
+//! The CLUSTER command on the client port.
 //!
-//! Three subcommands are about keys and are answered here; all others belong to the bus thread,
-//! which answers by a promise, with the facts about the keyspace that its rules need. Outside a
-//! cluster every one gives the error that Redis gives. Not known here: the rules of the cluster,
-//! how its replies look ([`crate::messages::cluster_reply`]).
+//! Subcommands about keys are answered here. The others go to the bus thread, together with the
+//! facts about the keyspace that it needs, and the reply is deferred. Outside cluster mode every
+//! subcommand returns the same error as Redis.
 
 mod scan;
 mod slot_stats;

@@ -1,6 +1,4 @@
-//! COMMAND: the command table as clients read it.
-//!
-//! Not known here: what commands do.
+//! The COMMAND command, which exposes the command table to clients.
 
 mod docs;
 

@@ -1,6 +1,4 @@
 //! COMMANDLOG, as in Valkey: slow commands, large requests, large replies.
-//!
-//! Not known here: which commands belong into a log.
 
 use std::collections::VecDeque;
 

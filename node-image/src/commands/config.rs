@@ -1,6 +1,4 @@
-//! CONFIG: looking at and changing the configuration of a running node.
-//!
-//! Not known here: what a directive brings about; [`Core::set_config`] tells those who care.
+//! The CONFIG command. [`Core::set_config`] applies a new configuration.
 
 use holdfast_store::glob;
 

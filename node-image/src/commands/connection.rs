@@ -1,6 +1,4 @@
-//! The connection: who it is, which dialect it speaks, which database it uses.
-//!
-//! Not known here: sockets.
+//! Connection commands: authentication, protocol version and database selection.
 
 use holdfast_store::number::parse_i64;
 use holdfast_wire::resp::Protocol;

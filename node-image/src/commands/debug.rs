@@ -1,6 +1,4 @@
-//! DEBUG: what test suites need and what is honest. Off unless `enable-debug-command` is on.
-//!
-//! Not known here: files (see [`crate::commands::persistence`] for what saves).
+//! The DEBUG subcommands that test suites need. Disabled unless `enable-debug-command` allows them.
 
 mod links;
 mod protocol;

@@ -1,13 +1,12 @@
-//! One number for a value, or for all of them, that is the same on every node that holds the same,
-//! Redis and Valkey included.
+//! DEBUG DIGEST: a digest of a value or of the dataset, equal to that of Redis and Valkey.
 //!
-//! A digest is 20 bytes. A part whose place counts (an element of a list) is *mixed* in: the
-//! digest becomes the SHA-1 of itself and the part's SHA-1, bit by bit exclusive. A part whose
-//! place does not count (a field of a hash, a key) is *added*: its SHA-1 is laid over the digest.
-//! What is not part of it: when keys and fields expire (only that a key does), and the groups of a
-//! stream. Read off the answers of Redis 7.0 and Valkey 9.1; tests/compat/conformance holds both to
-//! it.
-//! Not known here: where the values come from.
+//! A digest has 20 bytes. An ordered part (a list element) is *mixed* in: the digest becomes the
+//! SHA-1 of itself XOR the part's SHA-1. An unordered part (a hash field, a key) is *added*: its
+//! SHA-1 is XORed into the digest. Expiry times and consumer groups are excluded; only the fact
+//! that a key expires is included.
+//!
+//! The method was derived from the replies of Redis 7.0 and Valkey 9.1, and
+//! `tests/compat/conformance` compares it with both.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,6 @@
-//! Commands about when keys expire.
+//! Key expiry commands.
 //!
-//! Replicas get a point in time, never a distance from now; and a DEL where that point has passed
-//! already.
+//! Replicas get an absolute time, never a relative one, or a DEL if that time has passed.
 
 use holdfast_store::number::IntText;
 

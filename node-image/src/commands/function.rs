@@ -1,8 +1,7 @@
-//! FUNCTION, and FCALL that runs what it has loaded.
+//! FUNCTION and FCALL.
 //!
-//! What changes the libraries is replicated and logged as it was sent: it means the same wherever
-//! it runs. Not known here: Lua, and how libraries are kept; see
-//! [`crate::engine::scripting::functions`].
+//! Changes to libraries are replicated and logged verbatim, because they mean the same everywhere.
+//! `engine/scripting/functions.rs` stores the libraries.
 
 use holdfast_store::glob;
 use holdfast_store::rdb::{Problem, libraries_payload, payload_libraries};

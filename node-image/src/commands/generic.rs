@@ -1,4 +1,4 @@
-//! Commands of the family "generic": the table. The code is beside it, expiry in `expire.rs`.
+//! The table of generic key commands. Expiry commands are in `expire.rs`.
 
 mod basic;
 mod dump;

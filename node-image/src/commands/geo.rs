@@ -1,6 +1,4 @@
-//! Commands of the family "geo": the table. The code is beside it.
-//!
-//! Places are scores of sorted sets; what a place is stands in the store's `geo.rs`.
+//! The table of geospatial commands. Coordinates are scores of sorted sets (the store's `geo.rs`).
 
 mod add;
 mod read;

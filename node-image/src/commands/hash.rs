@@ -1,4 +1,4 @@
-//! Commands of the family "hash": the table. The code is beside it.
+//! The table of hash commands.
 
 mod basic;
 mod expiry;

@@ -1,9 +1,8 @@
-//! HOLDFAST on the client port: what nodes of our own kind say to each other, and what only they
-//! can be asked.
+//! The HOLDFAST command on the client port: node-to-node and diagnostic subcommands.
 //!
-//! The source of a slot migration talks to its target as a client does, with a password where one
-//! is set, and uses orders that Redis does not have; `engine/migration/import.rs` tells their
-//! story. Orders of the operator have a port of their own. Not known here: what they change.
+//! The source of a slot migration connects to its target as an ordinary client, with a password if
+//! one is set, and uses the subcommands described in `engine/migration/import.rs`. The operator's
+//! commands use the control port instead.
 
 use std::sync::atomic::Ordering::Relaxed;
 

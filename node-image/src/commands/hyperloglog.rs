@@ -1,8 +1,7 @@
-//! Commands of the family "hyperloglog".
+//! HyperLogLog commands.
 //!
-//! PFCOUNT of one key keeps its answer in the value, as Redis does, so that the next one costs
-//! nothing; a primary tells its replicas, so that both hold the same bytes. Where writes are not
-//! allowed now it only answers. Not known here: what the bytes mean.
+//! As in Redis, PFCOUNT of a single key caches its result in the value. A primary replicates that,
+//! so that replicas hold the same bytes. When writes are not allowed, nothing is cached.
 
 use holdfast_store::StringValue;
 use holdfast_store::hyperloglog::{self as hll, Corrupt, REGISTERS};

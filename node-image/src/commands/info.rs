@@ -1,7 +1,4 @@
-//! INFO: the node in numbers, section by section.
-//!
-//! Sections of persistence and replication are written by their owners. Not known here: how the
-//! numbers come about.
+//! The INFO command. The persistence and replication modules write their own sections.
 
 mod memory;
 mod stats;

@@ -1,6 +1,4 @@
-//! LATENCY: what has taken long, and how long commands take.
-//!
-//! Not known here: how it was measured.
+//! The LATENCY command: latency events and command histograms.
 
 use std::fmt::Write as _;
 

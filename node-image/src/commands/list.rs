@@ -1,4 +1,4 @@
-//! Commands of the family "list": the table. The code is beside it.
+//! The table of list commands.
 
 pub(super) mod ends;
 mod positions;

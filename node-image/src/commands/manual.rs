@@ -1,17 +1,19 @@
-//! What is said to people about each command beyond the command table: arguments, history, tips.
+//! Command documentation beyond the command table: arguments, history and tips.
 //!
-//! It is kept as text, `manual.txt`, a page a command: the name (`container|name` for a
-//! subcommand) with its arguments in the notation of [`syntax`], continued on lines with four
-//! spaces, then facts on lines with two:
+//! `manual.txt` has one page per command. A page starts with the name (`container|name` for a
+//! subcommand) and the arguments in the notation of [`syntax`], continued on lines indented by four
+//! spaces. Facts follow on lines indented by two:
 //!
-//!   tip WORD                  a hint of COMMAND INFO
-//!   history VERSION TEXT      what changed
-//!   deprecated VERSION TEXT   since when there is something better, and what
-//!   internal                  for servers among themselves
-//!   differs TEXT              where this node answers otherwise than Redis 7.0
-//!   missing VERSION TEXT      a command of Redis (since VERSION) that is not here, and why
+//! ```text
+//!   tip WORD                  a tip in COMMAND INFO
+//!   history VERSION TEXT      what changed in that version
+//!   deprecated VERSION TEXT   since when it is deprecated, and its replacement
+//!   internal                  used only between servers
+//!   differs TEXT              how this node differs from Redis 7.0
+//!   missing VERSION TEXT      a Redis command (since VERSION) that is not supported, and why
+//! ```
 //!
-//! Everything that the node acts on is in the table ([`super::table`]), never here.
+//! Anything that affects the node's behaviour belongs in the table ([`super::table`]), never here.
 
 pub mod syntax;
 

@@ -1,9 +1,7 @@
-//! MEMORY: what the memory is used for, in numbers and in words, and giving back what is not.
+//! The MEMORY command: usage reports, diagnosis and purging.
 //!
-//! The node counts what it holds (`crate::engine::keyspace::memory`), the kernel what the process
-//! has. The allocator itself tells nothing: what Redis shows of its own is not shown here, rather
-//! than made up.
-//! Not known here: how it is counted.
+//! The figures come from the node's own accounting and from the kernel. Allocator statistics that
+//! Redis shows are omitted rather than invented.
 
 use holdfast_store::number::parse_i64;
 

@@ -1,7 +1,7 @@
-//! MIGRATE: sends keys to another node and deletes them here once they have arrived.
+//! MIGRATE: sends keys to another node, and deletes them here once they have arrived.
 //!
-//! The work is done by a thread ([`crate::engine::migration`]); the client waits for its reply and
-//! others go on. Not known here: sockets.
+//! A separate thread does the transfer (`engine/migration/key_mover.rs`), so only the calling
+//! client waits.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! Arguments as numbers and words, with the errors that clients know.
-//!
-//! Not known here: what the numbers are for.
+//! Parses numeric and keyword arguments, with the error texts of Redis.
 
 use holdfast_store::float;
 use holdfast_store::number::parse_i64;

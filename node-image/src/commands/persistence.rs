@@ -1,6 +1,4 @@
-//! Commands of the family "persistence": SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF.
-//!
-//! Not known here: files and snapshots ([`crate::engine::persistence`]).
+//! SAVE, BGSAVE, LASTSAVE and BGREWRITEAOF.
 
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::engine::persistence::{save, want_rewrite};

@@ -1,8 +1,7 @@
-//! Commands of the family "pubsub": subscribing, publishing, looking at channels.
+//! Pub/Sub commands.
 //!
-//! In RESP2 a client that has subscribed may only change its subscriptions, PING, QUIT and RESET,
-//! since it could not tell a message from a reply; `execute` refuses the rest. Not known here:
-//! how messages get to other nodes.
+//! In RESP2 a subscribed client cannot tell messages from replies, so it may only change its
+//! subscriptions, PING, QUIT and RESET. The dispatcher refuses other commands.
 
 use holdfast_cluster::Published;
 use holdfast_store::glob;

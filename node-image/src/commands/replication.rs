@@ -1,6 +1,4 @@
-//! Commands of the family "replication": PSYNC, SYNC, REPLCONF, REPLICAOF, ROLE, FAILOVER.
-//!
-//! Not known here: snapshots, streams and links ([`crate::engine::replication`]).
+//! PSYNC, SYNC, REPLCONF, REPLICAOF, ROLE and FAILOVER.
 
 use holdfast_store::number::parse_i64;
 

@@ -1,6 +1,4 @@
-//! Elements chosen by chance.
-//!
-//! Not known here: what the elements are, and how one is drawn.
+//! Random sampling of elements, shared by several data types.
 
 use std::collections::BTreeSet;
 

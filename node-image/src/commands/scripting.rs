@@ -1,6 +1,4 @@
-//! EVAL and its sisters, and SCRIPT.
-//!
-//! Not known here: Lua, and how a script's commands are run; see [`crate::engine::scripting`].
+//! EVAL and its variants, and SCRIPT. `engine/scripting.rs` runs the scripts.
 
 use super::client::write_help;
 use super::parse::integer;

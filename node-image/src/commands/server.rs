@@ -1,7 +1,4 @@
-//! The server as a whole: sizes, time, flushing, slow log, the end.
-//!
-//! Not known here: how the node ends (see [`crate::engine::shutdown`]), and INFO, CONFIG and
-//! MEMORY, which have files of their own.
+//! Server-wide commands: DBSIZE, TIME, flushing, SLOWLOG, SHUTDOWN and others.
 
 use std::time::{Duration, Instant};
 

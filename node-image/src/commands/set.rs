@@ -1,4 +1,4 @@
-//! Commands of the family "set": the table. The code is beside it.
+//! The table of set commands.
 
 pub(super) mod algebra;
 mod members;

@@ -1,4 +1,4 @@
-//! Commands of the family "sorted set": the table. The code is beside it.
+//! The table of sorted set commands.
 
 mod algebra;
 mod blocking;

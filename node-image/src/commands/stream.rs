@@ -1,4 +1,4 @@
-//! Commands of the family "stream": the table. The code is beside it.
+//! The table of stream commands.
 
 mod access;
 mod add;

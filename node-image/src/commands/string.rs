@@ -1,4 +1,4 @@
-//! Commands of the family "string": the table. The code is beside it, by what it does.
+//! The table of string commands.
 
 mod basic;
 mod conditional;

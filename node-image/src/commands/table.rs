@@ -1,4 +1,4 @@
-//! The table of all commands: the `COMMANDS` slices of the files in this folder, joined.
+//! The command table: the tables of all command families, joined and sorted by name.
 
 use std::sync::LazyLock;
 

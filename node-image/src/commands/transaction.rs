@@ -1,7 +1,7 @@
-//! Transactions: MULTI, EXEC, DISCARD, WATCH, UNWATCH.
+//! MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 //!
-//! Requests are queued with the client; EXEC runs them one after the other as one unit of work,
-//! so that their effects enter the log as one transaction. Not known here: what they do.
+//! Requests are queued in the client. EXEC runs them as one unit of work, so their effects enter
+//! the log as one transaction.
 
 use holdfast_wire::resp::request::encoded_len;
 use holdfast_wire::slot::key_slot;

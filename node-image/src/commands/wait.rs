@@ -1,6 +1,4 @@
-//! WAIT and WAITAOF: clients that want to know how safe their writes are.
-//!
-//! Not known here: how replicas acknowledge ([`crate::engine::replication::wait`]).
+//! WAIT and WAITAOF. `engine/replication/wait.rs` tracks the waiting clients.
 
 use holdfast_store::number::parse_i64;
 

@@ -1,8 +1,8 @@
-//! The allocator, mimalloc, and when it gives free pages back to the kernel.
+//! The global allocator (mimalloc), and the thread that returns free pages to the kernel.
 //!
-//! By itself it does so in the course of some later allocation: on the core, whose clients wait
-//! meanwhile, and never on a quiet node. So a thread does it every ten seconds, and sooner when
-//! memory is short (`engine/keyspace/memory/resident.rs`). Not known here: why pages are free.
+//! By default mimalloc returns pages during a later allocation. That stalls the command thread, and
+//! never happens on an idle node. So a thread does it every 10 seconds, and sooner when memory is
+//! short (`engine/keyspace/memory/resident.rs`).
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_int, c_void};

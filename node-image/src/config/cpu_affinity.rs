@@ -1,9 +1,8 @@
-//! Which processors threads may use: `server_cpulist` and its kin.
+//! CPU affinity of threads: `server_cpulist` and related directives.
 //!
-//! A thread inherits the processors of the one that starts it. So the core takes its own when the
-//! threads of a start run already, and what it starts later, snapshots above all, shares them
-//! unless it has a list of its own, as with Redis' children.
-//! Not known here: what the threads do.
+//! A thread inherits the affinity of its parent, so the command thread sets its own only after the
+//! startup threads are running. Threads that it starts later, such as snapshot encoders, share its
+//! CPUs unless they have their own list, like the child processes of Redis.
 
 use rustix::thread::{CpuSet, sched_setaffinity};
 

@@ -1,11 +1,11 @@
-//! redis.conf's format: reading, the command line, and rewriting.
+//! Reads and rewrites the redis.conf format, and parses the command line.
 //!
-//! A line is a directive and its words, with quotes; `#` begins a comment. `include` reads another
-//! file in its place. Command line words `--name value ...` are lines that come last and win.
+//! A line is a directive and its arguments, with optional quotes; `#` starts a comment. `include`
+//! inserts another file. Command-line options (`--name value ...`) are read last and take
+//! precedence.
 //!
-//! A file is bytes: comments may be in any encoding and are kept as they are. Values of directives
-//! are text, and others are refused; rules for users may hold any bytes. Not known here: what
-//! directives mean.
+//! Comments may use any encoding and are preserved. Directive values must be UTF-8, but ACL rules
+//! may contain any bytes.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};

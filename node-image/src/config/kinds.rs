@@ -1,7 +1,6 @@
-//! Kinds of values: how a directive's words are read, shown and checked.
+//! The types of directive values: parsing, validation and display.
 //!
-//! Error texts are Redis 7.0's, since test suites and tools look for them. Not known here: which
-//! directive has which kind.
+//! Error texts match Redis 7.0, because test suites and tools look for them.
 
 use holdfast_cluster::host_and_port;
 use holdfast_store::number::parse_i64;

@@ -1,9 +1,11 @@
-//! Log lines: one event, one line, in Redis' form or as JSON.
+//! Log output: one line per event, in the Redis format or as JSON.
 //!
+//! ```text
 //!   2107:M 23 Nov 2026 09:15:00.123 * Ready to accept connections
+//! ```
 //!
-//! Process id, role, time (UTC), level (`.` debug, `-` verbose, `*` notice, `#` warning), text.
-//! Tests and tools wait for some of these lines. Not known here: who logs what.
+//! The fields are process ID, role, time (UTC), level (`.` debug, `-` verbose, `*` notice, `#`
+//! warning) and text. Tests and tools wait for some of these lines.
 
 use std::fs::{File, metadata};
 use std::io;

@@ -1,8 +1,7 @@
-//! How many files the process may have open: each connection is one.
+//! Raises the limit on open files to fit `maxclients`.
 //!
-//! The shell's limit is often 1024, far below `maxclients`. At the start the limit is raised as far
-//! as it takes; where the system does not allow that, `maxclients` becomes what it does allow, and
-//! the log says so, rather than that accepting fails one day. Not known here: who has which files.
+//! The inherited limit is often 1024. If it cannot be raised far enough at startup, `maxclients` is
+//! lowered and a warning is logged, so that accepting does not fail later.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -1,9 +1,8 @@
-//! `rename-command`: commands that go by another name, or by none.
+//! `rename-command`: renamed and disabled commands.
 //!
-//! Only what clients and scripts say is translated. Rules for users, the slow log, the append-only
-//! file and replicas know every command by its own name, so that a renamed command is neither
-//! missed by a rule nor unknown to a file or a replica without the same renames.
-//! Not known here: when a request is translated.
+//! Only requests from clients and scripts are translated. ACL rules, the slow log, the append-only
+//! file and replicas use the original names. A renamed command thus cannot escape a rule, and is
+//! understood by a node without the same renames.
 
 /// Finds a command by name, in any case. Returns its own name, and whether it is a plain command,
 /// which can take the fast path.

@@ -1,9 +1,9 @@
-//! The one table of directives.
+//! The table of directives.
 //!
-//! A row makes a [`Name`] for code and a [`Directive`] for the file, CONFIG and the docs: name,
-//! alias, kind, default, when a change takes effect, and a sentence. A directive of Redis that
-//! has nothing to switch here is accepted only when ignoring it breaks no promise; its sentence
-//! begins with "Ignored". Not known here: what a directive brings about.
+//! Each row defines a [`Name`] for code and a [`Directive`] for the file, CONFIG and the reference
+//! page: name, alias, type, default, when a change takes effect, and a description. A Redis
+//! directive without effect here is accepted only if ignoring it breaks no guarantee. Its
+//! description starts with "Ignored".
 
 use super::Kind as K;
 use super::When::{Asked, Live, Protected, Start};

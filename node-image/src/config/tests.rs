@@ -1,4 +1,4 @@
-//! Promises of the configuration.
+//! Tests of the configuration.
 
 mod reference;
 

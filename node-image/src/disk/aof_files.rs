@@ -1,20 +1,20 @@
-//! The append-only file as a set of files in its directory.
+//! The set of files that make up the AOF.
 //!
-//! The set is what the manifest on disk names. Every change of it goes through a new manifest
-//! that replaces the old one whole, so a crash leaves the old set or the new one:
+//! The manifest on disk defines the set. Every change replaces the manifest atomically, so a crash
+//! leaves the old set or the new one:
 //!
-//!   append      -> the last increment
-//!   rewrite     -> 1. a new increment, named in the manifest, takes all later bytes
-//!                  2. somebody writes the base beside it (a snapshot of that very moment)
-//!                  3. a manifest with base and increment; what they replace is deleted
+//! ```text
+//!   append      -> the last incremental file
+//!   rewrite     -> 1. a new incremental file, listed in the manifest, takes all later bytes
+//!                  2. a base file is written (a snapshot of exactly that moment)
+//!                  3. a new manifest lists both; the files that they replace are deleted
+//! ```
 //!
-//! When the file is switched on while the node runs, or its data is replaced, step 1 leaves the
-//! manifest alone: without a base the increment means nothing. What such a beginning leaves behind
-//! when it is cut short is not part of the set ([`leftovers`]), and a new increment is empty,
-//! whatever lies under its name.
+//! When the AOF is enabled at run time, or its data is replaced, step 1 leaves the manifest alone,
+//! because the incremental file is meaningless without a base. Files from an interrupted attempt
+//! are not part of the set ([`leftovers`]), and a new incremental file always starts empty.
 //!
-//! An error says that the set is what it was, but for [`AofError::is_final`]. Not known here: when
-//! to fsync, and what the commands do.
+//! After an error the set is unchanged, unless [`AofError::is_final`].
 
 mod leftovers;
 mod sync;

@@ -1,10 +1,9 @@
-//! Writes the effect log down as batches for the append-only file.
+//! Converts the effect log into batches for the append-only file.
 //!
-//! A batch holds what a loop turn added to the log, byte for byte, so that the file is the log on
-//! disk: what replicas missed can be had back from it. What changes nothing is left out and its
-//! length noted. A batch never ends inside a transaction of the primary's stream: its first
-//! commands wait here until its EXEC has come.
-//! Not known here: the line before the batch (the disk thread writes it), files.
+//! A batch holds what one event loop turn added to the log, byte for byte. The file is thus the log
+//! on disk, and can serve a replica's partial resynchronization. Entries that change nothing are
+//! omitted and their length is recorded. A batch never ends inside a replicated transaction: its
+//! commands wait here for the EXEC. The disk thread writes the batch header.
 
 use holdfast_store::aof::batch::{StreamNames, write_gap, write_own};
 use holdfast_store::aof::{Step, read_command, write_command};

@@ -1,10 +1,9 @@
-//! Snapshots are encoded on a thread of their own.
+//! The thread that encodes a snapshot.
 //!
-//! The core only walks its keyspace and hands over batches of entries; clones of large values
-//! share their nodes, so that costs little. Turning them into bytes, compressing, summing and
-//! writing happens here. Each batch is answered, and the core keeps only a few on the way: a slow
-//! disk or a slow replica slows the walk, never the memory.
-//! Not known here: the store, the log, and where streamed bytes go.
+//! The command thread only walks the keyspace and sends batches of entries. That is cheap, because
+//! clones of large values share their nodes. This thread serialises, compresses, checksums and
+//! writes them. Each batch is acknowledged and only a few are in flight, so a slow disk or replica
+//! slows the walk instead of consuming memory.
 
 use std::fs::File;
 use std::io::{self, Write};

@@ -1,16 +1,16 @@
-//! A file that takes the newest text within one small write.
+//! A file that makes the latest text durable with one small write.
 //!
-//! To replace a file, a file system commits its own journal, and with it what all others wrote:
-//! on a busy disk that takes seconds, and votes and claims wait for it. Here every block is
-//! written beforehand, so that a text costs one write in place and a sync of that alone:
+//! Replacing a file commits the file system's journal, including other writers' data. On a busy
+//! disk that takes seconds, and votes and claims would wait for it. This file's blocks are written
+//! in advance, so a text costs one in-place write and a sync of only that:
 //!
 //! ```text
 //!   | magic, edition 8, length, sum | text ... |      | magic, edition 9, length, sum | text ... |
 //!   '-- first half of the file ---------------'      '-- second half, written by turns ---------'
 //! ```
 //!
-//! A crash tears the half that is being written; its sum tells, and the other half has the text
-//! before. Not known here: what the text says.
+//! A crash can tear the half being written. Its checksum reveals that, and the other half has the
+//! previous text.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

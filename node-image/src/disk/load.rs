@@ -1,16 +1,16 @@
-//! Reads an append-only set (or a lone snapshot file) at start, slice by slice.
+//! Reads the AOF files, or a single RDB file, in steps at startup.
 //!
 //! ```text
 //!   base (snapshot or commands) -> increment -> increment -> ...
 //! ```
 //!
-//! Our own increments are rows of batches with checksums (`holdfast-store`'s `aof/batch.rs`); a
-//! batch is believed as a whole or not at all. Those of other servers are rows of commands.
+//! Holdfast's incremental files consist of checksummed batches (`aof/batch.rs` in
+//! `holdfast-store`), and a batch is loaded completely or not at all. Those of other servers are
+//! plain commands.
 //!
-//! Only the very end may be torn: a last batch, a last command, or a MULTI without its EXEC, that a
-//! crash cut off. It is removed from the file and said, when `aof-load-truncated` allows it.
-//! Anything else that cannot be read is refused with file and offset, because what follows cannot
-//! be trusted. Not known here: what the commands do to the store.
+//! Only the tail may be incomplete: a last batch, a last command, or a MULTI without its EXEC. If
+//! `aof-load-truncated` allows, it is truncated and logged. Any other damage is an error with the
+//! file and offset, because what follows cannot be trusted.
 
 pub(crate) mod batches;
 mod error;

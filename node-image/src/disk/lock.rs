@@ -1,9 +1,8 @@
-//! One process for one nodes.conf.
+//! Ensures that only one process uses a nodes.conf.
 //!
-//! Two processes over the same nodes.conf would be one node twice: both own its slots, and both
-//! have its votes. The lock is the kernel's and ends with its process, however that ends. It is on
-//! a file of its own, since nodes.conf is replaced by renaming. Not known here: processes over
-//! copies of a directory, whom the other nodes tell apart (`cluster/src/lives.rs`).
+//! Two processes would both own the node's slots and cast its votes. The kernel releases the lock
+//! however the process ends. It is on a separate file, because nodes.conf is replaced by renaming.
+//! Processes on *copies* of a directory are detected by peers (`cluster/src/incarnations.rs`).
 
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;

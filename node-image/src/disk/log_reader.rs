@@ -1,9 +1,8 @@
-//! Reads the effect log back from the append-only file, for a replica that lacks more of it than is
-//! kept in memory.
+//! Reads the effect log back from the AOF, for a replica that is behind the in-memory backlog.
 //!
-//! A thread of its own goes through the increments, batch by batch, up to what has been written so
-//! far; then it says so, and goes on when it is told to. After each piece it waits, so that a slow
-//! replica takes no memory. Not known here: replicas.
+//! A separate thread reads the incremental files batch by batch, up to what has been written. It
+//! then reports that and continues on request. It waits after each chunk, so a slow replica
+//! consumes no memory.
 
 use std::collections::VecDeque;
 use std::fs::File;

@@ -1,15 +1,16 @@
-//! The keeper: the thread that makes nodes.conf durable, and nothing else.
+//! The thread that makes nodes.conf durable.
 //!
-//! A vote or a claim waits for its text, so a text goes first into the journal beside the file,
-//! which takes one small write, and the file follows within a second:
+//! Votes and claims wait for it, so a text goes first to a journal file, which takes one small
+//! write. nodes.conf follows within a second:
 //!
+//! ```text
 //!   bus ── Keep(9) ──> journal ── Persisted(9) ──> bus
 //!                         └──── at most once a second, in a thread of its own ──> nodes.conf
+//! ```
 //!
-//! A start takes the later of the two. The first text of a life goes into the file itself, as do
-//! those that a person asks for, that make the node another one, or that have no room. Appending
-//! and syncing of data is the disk thread's work, so that no vote waits for it. Not known here:
-//! what the text says.
+//! Startup uses the newer of the two. A text goes directly to nodes.conf if it is the first of the
+//! process, was explicitly requested, changes the node's identity, or does not fit the journal.
+//! Data is written by the disk thread, so no vote waits for it.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,8 @@
-//! The two forms of a snapshot: the usual one, and a row of commands for those who want to read
-//! the append-only file with tools that know nothing else (`aof-use-rdb-preamble no`).
+//! The two snapshot formats: RDB, and plain commands for tools that read only those
+//! (`aof-use-rdb-preamble no`).
 //!
-//! A value becomes one RESTORE, whatever it is: so that nothing can be lost between two ways of
-//! telling it, and every server that loads the file has the command.
-//! Not known here: threads, and where the bytes go.
+//! In the second, each value becomes one RESTORE. That cannot lose any detail of the value, and
+//! every server has the command.
 
 use holdfast_store::Usage;
 use holdfast_store::aof::write_command;

@@ -1,14 +1,13 @@
-//! Bytes that wait for a reader: the newest in memory, older ones in a file without a name.
+//! A byte queue that keeps the newest data in memory and spills older data to an unnamed file.
 //!
 //! ```text
-//!   0 ─── in the file ─── | ── pieces in memory, the oldest on its way out ── | last | ─ len()
+//!   0 ─── in the file ─── | ── chunks in memory, the oldest being written ── | last | ─ len()
 //! ```
 //!
-//! What is written during a full sync can be more than all the data. A thread writes and reads the
-//! file, so the core never waits for it; a piece leaves memory only once it is written. Where the
-//! disk takes no more, all that follows stays in memory, and the owner decides how much is too
-//! much. The file has no name, so that nothing is left of it whatever ends the process.
-//! Not known here: what the bytes are, who reads them.
+//! The writes during a full sync can exceed the dataset. A separate thread writes and reads the
+//! file, so the command thread never waits. A chunk leaves memory only once it is written. If the
+//! disk is full, later data stays in memory, and the owner enforces a limit. The file has no name,
+//! so nothing remains however the process ends.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;

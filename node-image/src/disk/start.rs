@@ -1,6 +1,4 @@
 //! Starts the disk thread and the writer of nodes.conf.
-//!
-//! Not known here: what they write.
 
 use std::io;
 use std::sync::Arc;

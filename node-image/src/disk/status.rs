@@ -2,7 +2,6 @@
 //!
 //! `statvfs` can block for as long as a network volume is unreachable, so a thread of its own
 //! measures the space. The core and the nodes.conf writer each publish the faults that they know.
-//! Not known here: what causes a fault, and what ends it.
 
 use std::sync::Arc;
 use std::time::Duration;

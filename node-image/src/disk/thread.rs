@@ -1,13 +1,12 @@
-//! The disk thread: the one that appends and syncs data.
+//! The disk thread, which appends and syncs data.
 //!
-//! It takes what waits in its mailbox as one batch, so that one fsync covers every append of the
-//! batch (group commit), and then answers. nodes.conf has a thread of its own (`nodes_conf.rs`), so
-//! that votes do not wait for data. Replies wait for this thread's `write` under every policy, so
-//! what is slow and need not be in order with the appends runs on a second thread (`sync.rs`).
+//! It processes its whole mailbox as one batch, so one fsync covers all appends in it (group
+//! commit). nodes.conf has its own thread (`nodes_conf.rs`), so votes do not wait for data. Replies
+//! wait for this thread's `write` under every policy, so slow work that need not be ordered with
+//! the appends runs on a second thread (`sync.rs`).
 //!
-//! A write that the disk refuses (full) is kept and tried again; a failed fsync is final, because
-//! nobody knows what is on the disk after it: from then on nothing is acknowledged or persisted.
-//! Not known here: what the bytes mean, and who waits for the answers.
+//! A rejected write (a full disk) is kept and retried. A failed fsync is final, because the state
+//! of the disk is unknown afterwards: nothing more is acknowledged or persisted.
 
 mod sync;
 

@@ -1,16 +1,16 @@
-//! Users and what they may do.
+//! ACL users and permission checks.
 //!
 //! ```text
 //!   client ──> user ──> selector   +@read ~cache:*
 //!                  └──> selector   (+@write %W~log:* &news)      one of them must fit
 //! ```
 //!
-//! A client holds its user, so that a request costs no search; a user that changes is replaced in
-//! all clients that hold it. A user that may everything costs one comparison a request. Requests
-//! are checked when they come, again at EXEC, and again when a blocked one goes on, since rights
-//! may have changed.
+//! A client holds its user, so a request needs no lookup. When a user changes, it is replaced in
+//! all clients that hold it. A user with all permissions costs one comparison per request. A
+//! request is checked on arrival, again at EXEC, and again when it is unblocked, because
+//! permissions may have changed.
 //!
-//! Not here: the operator's user, which exists on the control port alone and is never listed.
+//! The operator's user exists only on the control port and is never listed.
 
 pub mod certificate;
 pub mod commands;

@@ -1,8 +1,7 @@
-//! Clients: who is connected, and what each connection remembers.
+//! Connected clients and their per-connection state.
 //!
-//! Clients live in places of a slab; a [`ClientId`] names the place and the serial number of the
-//! client that was put there, so that an id of a client that is gone finds nobody. Not known here:
-//! reading, writing, commands.
+//! Clients are stored in a slab. A [`ClientId`] holds the slab index and a serial number, so the id
+//! of a closed client never matches a new one.
 
 pub mod blocked;
 pub(crate) mod description;

@@ -1,6 +1,4 @@
-//! The core's ear for the bus thread, and what it tells the bus by itself.
-//!
-//! Not known here: why the bus thread wants something.
+//! The command thread's side of the cluster bus: handles its messages and reports state to it.
 
 mod departed_slots;
 

@@ -1,9 +1,8 @@
-//! The configuration file, followed while the node runs (`follow-config-file`).
+//! Applies changes to the configuration file at run time (`follow-config-file`).
 //!
-//! Kubernetes changes a mounted file in place. Directives that CONFIG SET may change take the
-//! file's new value; what somebody has set by hand stays until the file says something else than
-//! before. What could not be taken over is tried again with the next change. Not known here: how
-//! the file is watched (`engine/acl/mounted.rs`), and what a directive brings about.
+//! Kubernetes updates a mounted file in place, and `acl/mounted.rs` watches it. Directives that can
+//! change at run time take the file's new value. A value set with CONFIG SET remains until the file
+//! changes that directive. A change that fails is retried when the file changes again.
 
 use std::sync::Arc;
 

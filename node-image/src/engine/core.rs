@@ -1,11 +1,17 @@
-//! One core: the keyspace, its clients, and everything that happens to them, as one value.
+//! [`Core`]: all state of the command thread, including the keyspace and the clients.
 //!
-//! A core is driven by [`crate::server`]; it has no globals and no locks, so that a node can
-//! have several of them one day. What a command changes goes three ways, all from here:
+//! The event loop in `server` drives it. It uses no globals and no locks. A command has three kinds
+//! of output:
 //!
-//!   handler --effect--> unit --(unit ends)--> effect log --(turn ends)--> replicas, file, jobs
+//! ```text
+//!   handler --effect--> unit --(unit ends)--> effect log --(turn ends)--> replicas, AOF, jobs
 //!           --touched-> WATCH, blocked clients
-//!           --reply---> output queue of the client, released with the log
+//!           --reply---> the client's output queue, released with the log
+//! ```
+//!
+//! Persistence, replication, migration and shutdown each keep their state in one field. Their
+//! modules provide hooks, such as `on_turn`, `cron` and `append_info`, that take the `Core`. The
+//! primary's stream enters through [`Core::apply_replicated`].
 
 mod replay;
 

@@ -1,46 +1,43 @@
-//! Slots on their way to another node: `CLUSTER MIGRATESLOTS`, and `MIGRATE`.
+//! Slot migration (`CLUSTER MIGRATESLOTS`) and key migration (`MIGRATE`) on the command thread.
 //!
-//! **MIGRATESLOTS** moves slots as a whole, under any load, and no client sees more of it than a
-//! pause of a few milliseconds and a MOVED. `docs/adr/0008` tells why it is done in this way.
-//!
-//! ```text
-//!   source core                   source's thread                 target core
-//!   cut + effects  (export.rs) ─> requests (transfer.rs) ──FEED─> run, logged, hidden (import.rs)
-//!   little is left: it is made durable that the target may claim
-//!   the slots are closed        ─> the rest ─────────────TAKE──> claim with a new epoch, durable
-//!   MOVED, as soon as the bus says so <────────── heartbeat ──── serves them
-//!   deletes its keys in slices (lost.rs)
-//! ```
-//!
-//! What becomes of the slots when somebody dies:
+//! **MIGRATESLOTS** moves whole slots under any load. Clients see only a pause of a few
+//! milliseconds and a MOVED. ADR 8 gives the reasons for the design.
 //!
 //! ```text
-//!   stage                    source dies               target dies              both
-//!   keys and changes flow    target drops what came    source serves on         source's
-//!   closed, TAKE not said    the same                  the same                 source's
-//!   TAKE said, no claim      the same; the source's    source asks until the    as the source's
-//!                            next life asks first      target answers, or keeps next life finds
-//!                                                      them when it is gone     out
-//!   claimed, not heard yet   target's                  target's: its next life the same
-//!                                                      or its replica has them
-//!   claimed and heard        target's; the keys left   target's                 target's
-//!                            behind are *strays*
+//!   source: commands                  source: job thread              target: commands
+//!   snapshot + effects (export.rs) ─> requests (transfer.rs) ─FEED─> run, log, hide (import.rs)
+//!   little is left: persist that the target may claim
+//!   the slots are closed           ─> the rest ───────────────TAKE─> claim, persist a new epoch
+//!   MOVED, once the bus shows it   <──────────── heartbeat ───────── serves the slots
+//!   deletes its keys in steps (lost_slots.rs)
 //! ```
 //!
-//! A source that does not come back is replaced, and its replica is bound by what it said: it asks
-//! before it stands for election (`announcements.rs`, `cluster_bus/migration/successor.rs`).
+//! Who owns the slots after a crash:
 //!
-//! At each instant at most one of the two serves a slot (M1, S3): `handover` is that rule as a
-//! value, and its test walks through every order of messages and deaths.
+//! ```text
+//!   stage                   source dies                target dies              both die
+//!   keys and writes flow    target drops the import    source keeps serving     source
+//!   closed, TAKE not sent   the same                   the same                 source
+//!   TAKE sent, no claim     the same; the restarted    source asks until the    the restarted
+//!                           source asks first          target answers, or keeps source finds out
+//!                                                      them once it is gone
+//!   claimed, unannounced    target                     target, after a restart  the same
+//!                                                      or through its replica
+//!   claimed and announced   target; the keys left      target                   target
+//!                           behind are *strays*
+//! ```
 //!
-//! **MIGRATE** moves single keys in the classic way (SETSLOT, ASK), which `redis-cli --cluster
-//! reshard` and stock nodes know. A key is never on its way and changing at the same time: the core
-//! *locks* it, and a command that would write it waits for the round trip. What changes a
-//! locked key without having said so, as a script may, makes it *dirty*: it stays.
+//! If the source does not return, its replica is bound by its promise, and asks for the outcome
+//! before it runs for election (`announcements.rs`, `cluster_bus/migration/successor.rs`). At most
+//! one side serves a slot at any time (M1, S3). `holdfast_cluster::slot_handoff` implements that
+//! rule, and its test explores every order of messages and crashes.
 //!
-//! Threads: [`crate::cluster_bus::migration::jobs`] on the bus thread keeps the list; each job has
-//! a thread of its own (`job`) that may wait; the core's part never does. Not known here: how a
-//! slot changes its owner.
+//! **MIGRATE** moves single keys with SETSLOT and ASK, as `redis-cli --cluster reshard` and Redis
+//! nodes do. A key in transfer is *locked*, and a command that would write it waits for the round
+//! trip. An undeclared write, as from a script, makes the key *dirty*, and it stays on this node.
+//!
+//! The bus thread keeps the list of jobs (`cluster_bus/migration`). Each job has its own thread,
+//! which may block. The command thread never does.
 
 pub(crate) mod announcements;
 pub(crate) mod drain;

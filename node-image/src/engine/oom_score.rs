@@ -1,8 +1,7 @@
-//! `oom-score-adj`: how willingly the kernel ends this process when memory runs out.
+//! `oom-score-adj`: sets the process's priority for the kernel's OOM killer.
 //!
-//! The values are for a primary, for a replica, and for a forked child, of which there is none.
-//! What the process had before is put back when the directive is turned off. Not known here: who
-//! may change it.
+//! The three values are for a primary, a replica and a forked child; the node never forks. The
+//! original score is restored when the directive is turned off.
 
 use crate::config::{Config, Name};
 use crate::engine::core::Core;

@@ -1,11 +1,9 @@
-//! Persistence on the core's side: what goes to the append-only file, what waits for it, when it
-//! is rewritten, and what INFO says about all of it.
+//! Persistence on the command thread: AOF appends, held replies, rewrites and their status.
 //!
-//! At the end of each turn the effects of the turn go to the disk thread as one message. The turn's
-//! replies are held until that thread has written them, and under `appendfsync always` until it has
-//! synced them (`held_output.rs`). Until the `has-data` mark is set they also wait for the
-//! [`data_marker`].
-//! Not known here: the disk ([`crate::disk`]), the formats (`holdfast-store`).
+//! At the end of each event loop turn, the turn's effects go to the disk thread in one message. Its
+//! replies are held until that thread has written the effects, or synced them under
+//! `appendfsync always` (`held_output.rs`). The first writes also wait until the `has-data` marker
+//! is durable (`data_marker.rs`).
 
 pub mod boot;
 pub mod data_marker;

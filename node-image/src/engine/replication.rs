@@ -1,20 +1,21 @@
-//! Who follows whom: this node's replicas, its primary, and the stream between them.
+//! Replication: this node's replicas, its primary, and the stream between them.
 //!
 //! ```text
-//!   primary's core          link                       this core
+//!   primary                 link                       this node
 //!   effect log ── stream ──────────> apply ──> own effect log (same bytes, same offsets)
-//!        ^  └── snapshot ──────────> second store, exchanged when complete      │
+//!        ^  └── snapshot ──────────> second store, swapped in when complete     │
 //!        └──────── REPLCONF ACK <offset> ──── once a second, on GETACK          v
 //!                                                                     replicas of this node
 //! ```
 //!
-//! [`feed`] serves replicas ([`sync`] from nothing), [`link`] follows a primary, [`receive`] takes
-//! a full sync in, [`unapplied`] what is left of the stream when this node takes over, [`resume`]
-//! finds the way back after a restart, [`field_expiry`] turns replicas away that do not know of
-//! fields that expire, [`history`] knows which streams this node's data is part of, [`wait`] counts
-//! acknowledgements. In a cluster the bus thread gives the role ([`on_role`]); elsewhere REPLICAOF
-//! does, and [`failover`] exchanges primary and replica.
-//! Not known here: elections, and what the commands of the stream do.
+//! - As a primary: `feed` serves replicas, `sync` runs full syncs, `wait` counts acknowledgements,
+//!   and `field_expiry` rejects replicas that cannot hold expiring hash fields.
+//! - As a replica: `link` follows the primary, `receive` loads a full sync, and `unapplied`
+//!   finishes the stream before a promotion.
+//! - Both: `history` tracks replication ids, and `resume` restores them after a restart.
+//!
+//! In cluster mode the bus thread sets the role ([`on_role`]). Otherwise REPLICAOF does, and
+//! `failover` swaps the roles.
 
 pub mod ack;
 mod apply;

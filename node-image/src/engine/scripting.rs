@@ -1,17 +1,16 @@
-//! Scripts: the Lua state, the scripts that are known by their digest, and the one that runs.
+//! Lua scripts: the runtime, the script cache, and the running script.
 //!
 //!   EVAL body --digest--> cache --function--> session --redis.call--> dispatch::from_script
 //!        `------------- recent -------------^
+//! ```
 //!
-//! What SCRIPT LOAD brought stays until SCRIPT FLUSH. A body that only EVAL brought is remembered
-//! as long as it is among the [`EVALUATED_MAX`] that were used last: clients that write arguments
-//! into their scripts bring a new one with each request. The compiled functions are kept by Lua
-//! (`lua/runtime.rs`), here is what is known of them.
+//! Scripts from SCRIPT LOAD stay until SCRIPT FLUSH. A script seen only in EVAL stays while it is
+//! among the [`EVALUATED_MAX`] most recently used, because clients that embed arguments send a new
+//! script with every request. Lua holds the compiled functions (`lua/runtime.rs`).
 //!
-//! A script runs to its end in its client's turn; nothing else of the core runs meanwhile, but for
-//! the look at the other clients once it has taken too long. Its effects are those of its
-//! commands, never the script itself: so replicas and files need not know that there are scripts.
-//! Not known here: sockets.
+//! A script runs to completion in its client's turn. Nothing else runs meanwhile, except for the
+//! BUSY replies once it has run too long. The effects of its commands are logged, never the script,
+//! so replicas and files need no script support.
 
 pub mod functions;
 mod recent;

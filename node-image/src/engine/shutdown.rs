@@ -1,15 +1,18 @@
-//! The way to the end: SIGTERM, SIGINT and SHUTDOWN.
+//! Graceful shutdown on SIGTERM, SIGINT and SHUTDOWN.
 //!
-//!   asked ──> hand over (a primary with a replica in sync; 5 s) ──> redirect (clients hear MOVED;
-//!         │   2 s, less without clients) ──────────────────────────────────┐
-//!         └─> wait for replicas (outside of a cluster; `shutdown-timeout`) ┴─> flush (log, file,
-//!             nodes.conf are on disk) ──> exit code 0
+//! ```text
+//!   request ──> switchover (a primary with a replica in sync; 5 s) ──> redirect (clients get
+//!           │   MOVED; 2 s, less without clients) ───────────────────────────┐
+//!           └─> wait for replicas (outside cluster mode; `shutdown-timeout`) ┴─> flush (log,
+//!               data files and nodes.conf reach the disk) ──> exit code 0
+//! ```
 //!
-//! A replica, a node without slots and a primary that nobody could follow go straight to the flush.
-//! From the flush on a replica takes nothing of the stream and stands for no election.
-//! Before it SHUTDOWN ABORT calls it off, except for a hand-over, and so does a snapshot that
-//! cannot be written, unless slots have gone to another node. A second signal ends the process at
-//! once; that is the signal thread's doing. Not known here: how a hand-over works.
+//! A replica, a node without slots and a primary without a suitable replica go straight to the
+//! flush. From then on a replica applies no more of the stream, and does not run for election.
+//!
+//! Before the flush, SHUTDOWN ABORT cancels the shutdown, except during a switchover. A failed
+//! snapshot cancels it too, unless the slots have already moved. On a second signal, the signal
+//! thread exits the process at once.
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 

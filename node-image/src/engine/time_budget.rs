@@ -1,19 +1,17 @@
-//! A share of the core's time for work that can wait: keys that are saved, sent or deleted.
+//! A share of the command thread's time for background work: saving, sending or deleting keys.
 //!
-//! Turns of a busy core are short, tens of microseconds, and whoever took his least slice in each
-//! of them would take most of the time. So the share is saved up until it makes a slice. Where no
-//! client waits for a reply there is nothing to share.
+//! The turns of a busy thread last tens of microseconds, so even a minimal step in each would take
+//! most of the time. The share therefore accumulates until it pays for a step. If no client is
+//! waiting for a reply, there is no limit.
 //!
-//! What a slice hands on costs other threads several times as much. Where the process has one or
-//! two processors and its clients keep the core busy, that is taken from them as well: time is
-//! *scarce*, the share smaller, and the moment between two requests is no idleness.
+//! A step causes several times as much work on other threads. With one or two CPUs and a busy
+//! command thread, clients pay for that too. Time is then *scarce*: the share is smaller, and the
+//! gap between two requests does not count as idle.
 //!
-//! A migration's slice costs most: another node, and the replicas of both. So with few processors
-//! it goes *gently* while there are clients at all, even if they leave the core nearly idle: it
-//! gets a small part of the time that passes, and less of that the busier they are. With a
-//! threshold alone, a migration that slowed its clients down took that for leave to go at full
-//! speed.
-//! Not known here: the work.
+//! A migration step costs most, because it loads another node and the replicas of both. So with few
+//! CPUs it is throttled whenever there are clients, even if the thread is nearly idle. It gets a
+//! small fraction of elapsed time, and less as clients get busier. A simple threshold would not
+//! work: a migration that slowed its clients would see an idle thread and speed up.
 
 use std::sync::LazyLock;
 use std::time::Duration;

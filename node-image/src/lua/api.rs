@@ -1,9 +1,8 @@
-//! The table `redis` that scripts see, and how its functions reach the running script's session.
+//! The `redis` table that scripts see.
 //!
-//! The functions stay the same for the life of a Lua state, so a library may keep them; the running
-//! script's session is found by [`host`]. They are functions of the host, not of Lua, so that
-//! `return redis.call(...)` leaves the script's own frame on the stack, and an error can say in
-//! which line it was. Not known here: commands.
+//! Its functions are fixed for the life of a Lua state, so a library may keep references to them.
+//! They find the running script's session through [`host`]. They are native functions, so
+//! `return redis.call(...)` leaves the script's frame on the stack, and an error can name the line.
 
 use holdfast_wire::resp::reply::ReplyBuf;
 use mlua::{BorrowedBytes, Lua, MultiValue, Table, Value};

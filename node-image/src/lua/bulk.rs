@@ -2,7 +2,7 @@
 //!
 //! With a memory limit in force, mlua creates each value in a protected call of its own, which
 //! takes longer than creating it. The call only catches the limit's error, so the limit is lifted
-//! for values that are known to fit. Not known here: what the values are.
+//! for values that are known to fit.
 
 use mlua::Lua;
 

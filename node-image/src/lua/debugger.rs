@@ -1,11 +1,12 @@
-//! `SCRIPT DEBUG SYNC`: the next script of a client stops at its lines and asks what to do.
+//! The Lua debugger (`SCRIPT DEBUG SYNC`), which stops a client's next script at each line.
 //!
-//! The dialogue is that of `redis-cli --ldb-sync-mode`: each order is a request, each answer an
-//! array of lines, and `<endsession>` comes before the script's own reply. A script that stands is
-//! one that runs long: others hear BUSY, and SCRIPT KILL ends it. When its client goes, it runs on.
+//! It speaks the protocol of `redis-cli --ldb-sync-mode`: each debugger command is a request, each
+//! reply is an array of lines, and `<endsession>` precedes the script's own reply. A stopped script
+//! counts as long-running: other clients get BUSY, and SCRIPT KILL ends it. If its client
+//! disconnects, it runs to completion.
 //!
-//! Local variables cannot be looked at, since that needs Lua's `debug` library, by which scripts
-//! could leave their sandbox; `redis.debug(x)` shows them. Not known here: sockets.
+//! Local variables cannot be inspected, because that needs Lua's `debug` library, which would let
+//! scripts escape the sandbox. `redis.debug(x)` prints them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

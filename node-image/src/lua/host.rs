@@ -1,9 +1,8 @@
-//! The way from the functions that scripts find to the session of the script that runs.
+//! Connects the functions that scripts call to the session of the running script.
 //!
-//! The functions live as long as their Lua state, so that calling a script makes none; a session
-//! borrows the core and lives for one run. For that time, and no longer, it lies in a slot of its
-//! thread. While it is at work the slot is empty: a session is never entered twice. Not known here:
-//! Lua, and what a session does.
+//! The functions live as long as their Lua state, so a call creates none. A session borrows the
+//! `Core` for one run, and is stored in a thread-local slot for exactly that time. The slot is
+//! empty while the session is in use, so it is never re-entered.
 
 use holdfast_wire::resp::reply::ReplyBuf;
 use scoped_tls_hkt::scoped_thread_local;

@@ -1,7 +1,7 @@
-//! The libraries that scripts find beside Lua's own: `cjson`, `cmsgpack`, `struct` and `bit`.
+//! The extra libraries for scripts: `cjson`, `cmsgpack`, `struct` and `bit`.
 //!
-//! All are functions of the host. What they build is bounded by the state's memory, how deep they
-//! go by their own limits. Not known here: commands.
+//! All are native functions. The state's memory limit bounds their output, and each limits its own
+//! nesting depth.
 
 mod bit;
 mod cjson;

@@ -1,8 +1,7 @@
-//! `redis.register_function`: how the source of a library says which functions it has.
+//! `redis.register_function`, by which a library declares its functions.
 //!
-//! While a source runs, a [`Registering`] lies with the Lua state; outside of that the function
-//! only refuses, whoever has kept it. The code of a function stays in Lua, in the table of what is
-//! kept there. Not known here: libraries, and whether names are taken by others.
+//! While a library's source runs, the Lua state holds a [`Registering`]. At any other time the
+//! function fails, even through a saved reference. The function's code stays in a table in Lua.
 
 use std::collections::BTreeSet;
 

@@ -1,16 +1,18 @@
-//! Replies as Lua values, and Lua values as replies.
+//! Converts between replies and Lua values.
 //!
+//! ```text
 //!   integer <-> number            status <-> {ok = text}       error <-> {err = text}
 //!   bulk    <-> string            array  <-> table from 1 to the first nil
 //!   nothing --> false             nothing (RESP3) <-> nil      map <-> {map = {...}}
 //!   set     <-> {set = {member = true}}   double <-> {double = n}   and so on
+//! ```
 //!
-//! Which of the two columns a reply takes is said by the protocol that the script chose
-//! (`redis.setresp`), not by its client's.
+//! The protocol that the script selected (`redis.setresp`) decides the conversion, not the
+//! client's.
 //!
-//! **References.** A Lua state has room for a few thousand values that the host holds, however
-//! much memory is left. So no more than one element a level is held at any time: a table is
-//! counted first and read again to be written. Not known here: commands.
+//! **References.** A Lua state allows the host only a few thousand references, however much memory
+//! is free. So at most one element per nesting level is held: a table is counted first, and read
+//! again to be written.
 
 use holdfast_wire::resp::ReplyBuf;
 use mlua::{Function, Lua, Table, Value};

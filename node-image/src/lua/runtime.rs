@@ -1,16 +1,13 @@
-//! One Lua state: what scripts may reach, how much memory they get, and the look at the clock.
+//! One Lua state: its sandbox, its memory limit and its time checks.
 //!
-//! The state is made of Lua's harmless libraries, our own (`libraries/`), and the prelude
-//! (`prelude.lua`), which shows scripts nothing but read-only stand-ins. What needs the core is
-//! lent for the time of one script only (see [`super::host`]).
+//! The state has Lua's safe libraries, ours (`libraries/`), and `prelude.lua`, which gives scripts
+//! only read-only proxies. Access to the data is lent for one script at a time ([`super::host`]).
 //!
-//! **The watch.** After each so many instructions Lua calls the hook. It looks at the clock, and
-//! when it is time to, has the host look around; once the script is to end, the hook fails at every
-//! instruction, so that no `pcall` of the script gets around it. The same way ends a script that
-//! has run all the instructions that it may: they are counted by the hook, each coroutine for
-//! itself, so that the bound is met within so many.
-//!
-//! Not known here: commands, and where scripts come from.
+//! **The hook.** Lua calls a hook after a fixed number of instructions. It checks the clock, and
+//! lets the host serve other clients when that is due. Once a script is killed, the hook fails on
+//! every instruction, so that `pcall` cannot catch it. A script that exceeds its instruction limit
+//! ends the same way. Instructions are counted per coroutine, so the limit is accurate to one hook
+//! interval.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

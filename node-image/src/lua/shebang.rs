@@ -1,6 +1,4 @@
 //! The first line of a script: `#!lua name=library flags=no-writes,allow-stale`.
-//!
-//! Not known here: what the flags do.
 
 use crate::messages::reply::CommandError;
 

@@ -1,6 +1,4 @@
-//! How the cluster's replies look in RESP.
-//!
-//! Not known here: how they came about, and who gets them.
+//! Encodes the cluster state machine's replies in RESP.
 
 use holdfast_cluster::Reply;
 use holdfast_cluster::command::{Endpoint, LinkLine, Shard, ShardNode, SlotRange};

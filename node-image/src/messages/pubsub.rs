@@ -1,15 +1,14 @@
-//! Published messages on their way between the core and the bus thread.
+//! Pub/Sub messages between the command thread and the bus thread.
 //!
 //! ```text
-//!   PUBLISH ── bag ──> bus thread: a share each turn ──> links, a write each for all of them
-//!   links   ── bag ──> core:       a share each turn ──> clients that listen
+//!   PUBLISH ── batch ──> bus thread:     a share per turn ──> links, one write each
+//!   links   ── batch ──> command thread: a share per turn ──> subscribers
 //! ```
-//! How many there are is the choice of clients. So they travel in bags, and the thread that gets
-//! one empties it a share at a time: votes, claims and hand-overs never queue behind messages. What
-//! is on its way is bounded. A message that finds no room is lost and counted, as it is where a
-//! peer reads slowly: messages are delivered at most once.
 //!
-//! Not known here: who listens, and what a link is.
+//! Clients control the volume, so messages travel in batches, and the receiver handles a limited
+//! share per turn. Votes, claims and switchovers never queue behind them. The bytes in flight are
+//! bounded. A message that does not fit is dropped and counted, as it is for a slow peer: delivery
+//! is at most once.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

@@ -1,7 +1,6 @@
-//! What all threads of a node may look at: configuration, counters, routing, identity of this run.
+//! State that all threads may read without a lock: configuration, counters, routing and run id.
 //!
-//! Everything here is read without a lock. Not known here: who changes it, but for the rule that
-//! the core alone stores a new configuration and the bus thread alone a new routing.
+//! Only the command thread publishes a configuration, and only the bus thread a routing table.
 
 pub(crate) mod bus_view;
 pub(crate) mod lease;

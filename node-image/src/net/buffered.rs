@@ -1,12 +1,9 @@
-//! A socket with its two buffers, both bounded.
+//! A socket with bounded input and output buffers, for bus links and control connections.
 //!
-//! Bus links and control connections are read and written alike; they differ only in what a frame
-//! is. The sockets are edge-triggered: a read goes on until the kernel has no more, or until the
-//! turn's share is used up, and then the socket is *unfinished* and must be read again without a
-//! new event. What cannot be written stays queued; a peer that lets more than the limit pile up is
-//! cut off, because memory that a slow peer decides about is not ours any more.
-//!
-//! Not known here: what the bytes mean.
+//! Sockets are edge-triggered. A read continues until the kernel has no more data or the turn's
+//! budget is spent. In the second case the socket is *unfinished*, and must be read again without a
+//! new event. Unsent output stays queued. A peer that lets it exceed the limit is disconnected, so
+//! that a slow peer cannot exhaust memory.
 
 use std::io::{self, Read, Write};
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
-//! A client's connection to the other side of a migration, for a thread that may wait.
+//! A blocking client connection to the other side of a migration.
 //!
-//! Every wait has an end: connecting, sending and each answer. Not known here: what is moved.
+//! Connecting, sending and receiving all have timeouts.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};

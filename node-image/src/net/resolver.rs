@@ -1,13 +1,11 @@
-//! Host names to addresses, off the bus thread.
+//! Resolves host names off the bus thread.
 //!
-//! `getaddrinfo` blocks for as long as the system's resolver likes: five seconds for each silent
-//! name server is the usual default. The bus thread must never wait for it, so a few threads ask,
-//! and the bus thread counts the time: a question without an answer after [`PATIENCE_MS`] is
-//! answered with "nothing" and the asker may ask again. A late answer is still delivered: it is as
-//! fresh as one that was quick.
+//! `getaddrinfo` can block for a long time, typically 5 seconds per unresponsive name server, and
+//! the bus thread must never wait. So a few threads resolve, and the bus thread applies a timeout.
+//! A lookup that times out yields no address, and may be repeated. A late result is still
+//! delivered, because it is as fresh as a quick one.
 //!
-//! The core has its own way to ask: [`Lookups`].
-//! Not known here: why a name is looked up, and what its address changes.
+//! The command thread uses [`Lookups`] instead.
 
 mod lookups;
 

@@ -1,19 +1,18 @@
-//! Certificates: what this node shows, whom it trusts, and how both change without a restart.
+//! TLS certificates and trusted CAs, and their reloading without a restart.
 //!
-//! Everything is read from the files that the `tls-*` directives name, checked as a whole, and
-//! published as one value; connections take the newest when they begin and keep it to their end.
-//! A thread looks every second whether a file has changed (Kubernetes renews a mounted Secret in
-//! place), and a set of files that does not fit together, such as a new certificate beside the old
-//! key in the middle of a change, leaves the last good one in force. What OpenSSL lets one choose
-//! and rustls does not (`tls-ciphers`, DH parameters) is refused, not ignored: whoever sets it
-//! means to forbid something.
+//! The files named by the `tls-*` directives are read, validated together and published as one
+//! value. A connection uses the value that was current when it started. A thread checks the files
+//! every second, because Kubernetes renews a mounted Secret in place. An inconsistent set, such as
+//! a new certificate with the old key, leaves the last valid one in effect.
 //!
-//! Each set is also verified as peers will verify it (see [`identity`]). One with a defect replaces
-//! only a set that is no better, and the node starts with it, since there is no other.
+//! OpenSSL options that rustls lacks (`tls-ciphers`, DH parameters) are refused instead of ignored,
+//! because whoever sets them intends to forbid something.
 //!
-//! Between nodes the chain and the dates are always checked; the name only where the other node
-//! has announced one, since addresses of pods are no names (see [`verify`]).
-//! Not known here: sockets.
+//! Each set is also verified as peers will verify it ([`identity`]). A defective set replaces only
+//! one that is no better. The node does start with it, since it has no other.
+//!
+//! Between nodes, the chain and the validity dates are always checked. The name is checked only if
+//! the peer has announced one, because pod addresses change ([`verify`]).
 
 mod identity;
 mod sessions;

@@ -1,18 +1,17 @@
-//! A connection, in the clear or secured by TLS, that looks the same to those who use it.
+//! One socket type for plain TCP, Unix and TLS connections.
+//!
+//! All are non-blocking and edge-triggered: reads and writes continue until `WouldBlock`, and the
+//! poller then reports the next opportunity.
 //!
 //! ```text
-//!   reader of requests          Socket::Plain    bytes = the kernel's
-//!                               Socket::Local    bytes = the kernel's
-//!   writer of replies    --->   Socket::Secured  bytes = records of the session = the kernel's
+//!   Socket::Plain, Socket::Local   application bytes <──────────────────> kernel
+//!   Socket::Secured                application bytes <── TLS records ──> kernel
 //! ```
-//! All kinds are non-blocking and edge-triggered: a reader goes on until `WouldBlock`, a writer
-//! until `WouldBlock`, and then the poll tells of the next chance. A session has two more states
-//! than a socket. It may hold bytes that the kernel did not take yet ([`Socket::push`] offers them
-//! again, and the poll's "writable" must lead to it), and a short read does not mean that nothing
-//! is left ([`Socket::is_drained_by`]). Records that the kernel has not taken are bounded: nothing
-//! more is taken from the writer while any are left.
 //!
-//! Not known here: certificates (`tls.rs`), and what the bytes say.
+//! A TLS session differs in two ways. It may hold records that the kernel has not accepted yet:
+//! [`Socket::push`] retries them, and must be called when the socket becomes writable. And a short
+//! read does not mean that the socket is empty ([`Socket::is_drained_by`]). Pending records are
+//! bounded, because no more data is accepted while any remain.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{IpAddr, SocketAddr};

@@ -1,6 +1,4 @@
-//! Listening and accepting.
-//!
-//! Not known here: what a client says, but for the one line with which it may be sent away.
+//! Opens listeners, and accepts or rejects client connections.
 
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};

@@ -1,17 +1,14 @@
-//! The look at other clients while a script has taken too long.
+//! Serves other clients while a script is running too long.
 //!
-//! A script holds the core's one thread. Once it has run for `busy-reply-threshold` milliseconds,
-//! its session comes by here now and then: who has come is let in, and what has been sent is read
-//! and answered, mostly with BUSY, so that everybody learns what goes on and somebody can end it.
-//! The poll is not asked: its events wait for the next turn, and reading an empty socket costs
-//! little.
+//! A script occupies the command thread. After `busy-reply-threshold` milliseconds its session
+//! calls this module periodically. New connections are accepted and requests are answered, mostly
+//! with BUSY, so that a client can kill the script. The poller is not used: its events wait for the
+//! next turn, and reading an empty socket is cheap.
 //!
-//! What belongs to the script (its effects, its slot, who is being served) is set aside meanwhile.
-//! Time stands still for the script: a key whose time has come is hidden from others, and not
-//! removed before the script has ended, nor logged before what the script has done so far.
-//! Replicas, files and the mailbox wait for the end of the turn, as for every command, and so do
-//! replies to what was written in this turn before the script: no replica has it yet. Not known
-//! here: which commands are let through (see `execute`).
+//! The script's state (its effects, slot and client) is set aside meanwhile. Time is frozen for the
+//! script. A key that expires is hidden from others, but is not removed until the script ends, nor
+//! logged ahead of the script's effects. Replicas, files and the mailbox wait for the end of the
+//! turn. So do replies to earlier writes of this turn, because no replica has them yet.
 
 use std::mem::take;
 

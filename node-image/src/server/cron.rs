@@ -1,7 +1,5 @@
-//! What is due a few times a second.
-//!
-//! Keys whose time is over, memory to give back in steps, clients that have been silent too long,
-//! numbers for other threads, and the ticks of the other owners. Not known here: what they do.
+//! Periodic tasks, run a few times a second: active expiry, lazy freeing, idle timeouts, published
+//! counters and the timers of other modules.
 
 use std::time::{Duration, Instant};
 

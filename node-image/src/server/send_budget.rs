@@ -1,8 +1,7 @@
-//! How much of a snapshot, or of a backlog, goes to a replica in one turn.
+//! Limits how much of a snapshot or backlog is sent to a replica in one turn.
 //!
-//! A socket takes megabytes at once, and the kernel milliseconds to copy them, in which no client
-//! is served. Replicas that are online get no ration: a write leaves for them before its reply.
-//! Not known here: what the bytes say.
+//! A socket accepts megabytes at once, and copying them blocks all clients for milliseconds. Online
+//! replicas have no limit, because a write is sent to them before its reply.
 
 use std::io::{self, Write};
 

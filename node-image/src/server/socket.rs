@@ -1,6 +1,4 @@
 //! Reading from, writing to and closing one client's socket.
-//!
-//! Not known here: what the bytes say.
 
 use std::io::{self, Read};
 

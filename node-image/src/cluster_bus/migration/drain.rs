@@ -1,12 +1,12 @@
-//! `HOLDFAST MOVEKEYS`: moves the remaining keys of MIGRATING slots to the node that imports them.
+//! `HOLDFAST MOVEKEYS`: moves the remaining keys of MIGRATING slots to the importing node.
 //!
-//! It does what `redis-cli --cluster reshard` does with MIGRATE, on a thread of its own: the core
-//! locks a batch, the thread restores it on the target, the core deletes it. Two things differ.
-//! A key that the target has already is replaced, because the source serves every key that it
-//! still has. And a key is deleted here only when a replica of the target has it too.
-//! After a failed batch the target may have copies; those of keys deleted since are deleted there.
+//! It does on its own thread what `redis-cli --cluster reshard` does with MIGRATE: lock a batch,
+//! restore it on the target, delete it locally. There are two differences. A key that already
+//! exists on the target is replaced, because the source serves every key that it still has. And a
+//! key is deleted only once a replica of the target has it too.
 //!
-//! Not known here: who marks the slots, and who reassigns them afterwards.
+//! A failed batch may leave copies on the target. Copies of keys that were deleted since are
+//! deleted there.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,13 +1,13 @@
 //! Copies the source's function libraries to the target before the target serves the slots.
 //!
 //! Libraries belong to a shard, not to a slot, and the target may have its own. It gets those that
-//! it lacks and keeps all that it has, also when the source has another version. Only a library
-//! that this job has loaded there follows later changes at the source.
+//! it lacks and keeps all that it has, even if the source has another version. Only a library that
+//! this job loaded there follows later changes on the source.
 //!
-//! The copy is made when the keys have been sent, and again with the slots closed if a library has
-//! changed since. It uses plain FUNCTION commands on a separate connection, so it works with a
-//! target of any version, reaches its replicas and files like any write, and is no part of the
-//! resumable stream. Not known here: when the slots are closed (`transfer.rs`).
+//! The copy is made once the keys are sent, and again with the slots closed if a library has
+//! changed. It uses plain FUNCTION commands on a separate connection. So it works with a target of
+//! any version, is replicated and persisted like any write, and is not part of the resumable
+//! stream.
 
 use std::sync::Arc;
 

@@ -1,12 +1,9 @@
-//! One job of CLUSTER MIGRATESLOTS, from its order to its end, on a thread of its own.
+//! One CLUSTER MIGRATESLOTS job, on its own thread.
 //!
-//! An attempt moves all slots of the job at once (`transfer.rs`). What can break off an attempt
-//! before the target is told to take the slots (a link that stays broken, a flush) costs nothing
-//! but time: the target drops what it has, and the next attempt begins anew, for a while. Once the
-//! target has been told, the job ends only when it knows whose the slots are ([`settle`]); a node
-//! that finds such a word in its nodes.conf when it starts does the same before it serves them.
-//!
-//! Not known here: how the core reads keys, how the value changes owners.
+//! An attempt moves all slots of the job together (`transfer.rs`). A failure before TAKE (a broken
+//! link, a flush) costs only time: the target drops the import, and the job retries for a while.
+//! After TAKE the job ends only once it knows who owns the slots ([`settle`]). A node that finds
+//! such a promise in nodes.conf at startup does the same before it serves them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,11 +1,9 @@
-//! The list of jobs of CLUSTER MIGRATESLOTS, kept by the bus thread: those that lead away from this
-//! node, which run here, and those that lead here, of which the core tells
-//! (`engine/migration/import.rs`).
+//! The bus thread's list of CLUSTER MIGRATESLOTS jobs: exports, which run here, and imports, which
+//! the command thread reports.
 //!
-//! Finished jobs stay listed for a while, so that whoever asked can read how they ended; they do
-//! not outlive the process. What does is nodes.conf: slots that it lets another node take belong to
-//! a job that the end of the process cut off, and a job of this life finds out what became of them.
-//! Not known here: how a job does its work.
+//! Finished jobs stay listed for a while, so that their result can be read, but they do not survive
+//! a restart. nodes.conf does. If it allows another node to claim slots, a job was interrupted, and
+//! a new job resolves the outcome.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

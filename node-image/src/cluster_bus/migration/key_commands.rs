@@ -1,10 +1,8 @@
-//! A key as commands that build it anew, none of which takes long.
+//! Converts a key into short commands that recreate it.
 //!
-//! Small values travel as RESTORE takes them, strings as SET, and a large collection as a row of
-//! commands of a few kilobytes each: whoever runs them, the target and its replicas, has other
-//! clients as well. The first command removes what may be there, so that a key may be sent twice.
-//!
-//! Not known here: sockets, and who asks for it.
+//! Small values become RESTORE, strings become SET, and a large collection becomes commands of a
+//! few kilobytes each, so that the target and its replicas stay responsive. The first command
+//! removes any existing value, so a key may be sent twice.
 
 use std::collections::BTreeSet;
 

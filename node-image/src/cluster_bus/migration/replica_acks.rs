@@ -1,14 +1,13 @@
-//! What replicas on both sides must have before the slots are closed.
+//! Waits for the replicas on both sides before the slots are closed.
 //!
 //! ```text
-//!   of the target  one has what has come: the source deletes its own copy right after the claim
-//!   of the source  all know that the target may claim: each of them may be the next primary
+//!   target  one has the imported data, since the source deletes its copy after the claim
+//!   source  all know that the target may claim, since any of them may be the next primary
 //! ```
 //!
-//! Both take moments as a rule, and minutes when a replica is just syncing; meanwhile the slots are
-//! served here and the stream flows on. Nobody waits for a replica that the majority calls failed.
-//! A PSYNC client that is no member of the shard counts on neither side.
-//! Not known here: what follows (`transfer.rs`).
+//! Both usually take moments, but minutes if a replica is in a full sync. Meanwhile the source
+//! serves the slots and keeps streaming. A replica marked FAIL is not waited for. A PSYNC client
+//! that is not a member of the shard counts on neither side.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};

@@ -1,11 +1,11 @@
-//! The stream from the source of a migration to its target, over one connection after the other.
+//! The resumable stream from a migration's source to its target.
 //!
 //! ```text
 //!   FEED 7, 8, 9 ──x      RESUME ──> "8 have run, and their sum is s"      FEED 9, 10 ──>
 //! ```
 //!
-//! FEEDs are kept until they are answered, so that a broken link costs only those. Once the slots
-//! are closed clients wait, and a break ends the attempt. Not known here: what the requests say.
+//! FEEDs are kept until they are acknowledged, so a broken link costs only those. Once the slots
+//! are closed, clients are waiting, and a break ends the attempt.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,16 +1,13 @@
-//! A replica whose primary was giving slots away asks what became of them before it takes its
-//! place.
+//! Before it takes over, the replica of a failed migration source asks for the outcome.
 //!
 //! ```text
-//!   the primary has failed ─> the cluster value wants to know (transit.wants_outcome)
-//!   this thread ── by the bus ──> target    void: no claim will be made, the replica stands
-//!                                           open: the bus tells of the claim, and the replica
-//!                                                 stands; or it is asked again
+//!   the primary has failed ─> the state machine needs the outcome (transit.wants_outcome)
+//!   this thread ── bus ──> target    void: there will be no claim, and the replica runs
+//!                                    open: the replica runs once the bus shows the claim,
+//!                                          or asks again
 //! ```
 //!
-//! The same question that the source's next life asks; see `handover` and docs/adr/0008. Not
-//! known here: elections, and how a replica hears what its primary has said
-//! (`engine/migration/announcements.rs`).
+//! A restarted source asks the same question. See `holdfast_cluster::slot_handoff` and ADR 8.
 
 use holdfast_cluster::{SlotMap, TransitChange};
 

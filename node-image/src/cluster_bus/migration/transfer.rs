@@ -1,13 +1,13 @@
-//! An attempt to move slots: from the first key to the moment when somebody else owns them.
+//! One attempt to migrate slots, from the first key to the change of ownership.
 //!
 //! ```text
-//!   core ──Piece──> this thread ──FEED──> target        a few FEEDs on the way, never more
-//!        <──Look───             <──OK────
+//!   command thread ──chunk────> this thread ──FEED──> target      only a few FEEDs in flight
+//!                  <──progress─             <──OK────
 //! ```
 //!
-//! The thread turns values into requests, sends them and waits for the target, so that neither core
-//! does. What the slots are worth to whom at each moment is said by `handover`; this file does
-//! what it says. Not known here: what becomes of slots after the target fell silent (`job.rs`).
+//! This thread converts values into requests, sends them and waits for the target, so that neither
+//! command thread has to. `holdfast_cluster::slot_handoff` decides each step of the ownership
+//! transfer. If the target falls silent, `job.rs` resolves the outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

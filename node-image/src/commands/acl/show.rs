@@ -1,4 +1,4 @@
-//! What ACL shows: users, categories, refusals.
+//! The ACL subcommands that show users, categories and the log.
 
 use holdfast_store::number::parse_i64;
 use holdfast_wire::resp::ReplyBuf;

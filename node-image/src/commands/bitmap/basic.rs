@@ -1,4 +1,4 @@
-//! Single bits, counting, searching, combining.
+//! GETBIT, SETBIT, BITCOUNT, BITPOS and BITOP.
 
 use holdfast_store::bits::{self, BitOp};
 use holdfast_store::number::parse_i64;

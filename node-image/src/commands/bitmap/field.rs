@@ -1,4 +1,4 @@
-//! BITFIELD: several integers of a string, read and changed in one command.
+//! BITFIELD: reads and writes several integers within a string in one command.
 
 use holdfast_store::StringValue;
 use holdfast_store::bits::{FieldType, Overflow};

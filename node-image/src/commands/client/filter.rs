@@ -1,7 +1,6 @@
-//! Which clients CLIENT LIST and CLIENT KILL mean.
+//! The filters of CLIENT LIST and CLIENT KILL.
 //!
-//! A list of conditions that a client must all meet, as Valkey 9 has them: `TYPE normal NOT-DB 0`.
-//! Not known here: what is done with the clients.
+//! A client must match all conditions, which are those of Valkey 9: `TYPE normal NOT-DB 0`.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,4 @@
-//! CLIENT LIST, INFO and KILL: finding connections, showing them, ending them.
-//!
-//! Not known here: sockets.
+//! CLIENT LIST, INFO and KILL.
 
 use holdfast_store::number::parse_i64;
 

@@ -1,6 +1,6 @@
-//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: asking to be told of changes.
+//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
 //!
-//! Not known here: who is told, and when (`crate::engine::clients::tracking`).
+//! `engine/clients/tracking.rs` sends the invalidation messages.
 
 use holdfast_store::number::parse_i64;
 

@@ -1,14 +1,13 @@
-//! CLUSTERSCAN: a walk over the keys of the whole cluster, slot by slot.
+//! CLUSTERSCAN: iterates over the keys of the whole cluster, slot by slot.
 //!
 //! ```text
-//!   cursor   0: the beginning, and the end      or   order - {tag} - place
+//!   cursor   0: start and end      or   order - {tag} - position
 //! ```
-//! The tag lies in the slot that comes next, so that whoever finds a key's node finds the cursor's.
-//! The order is that in which this life of this node keeps keys; where the cursor brings another
-//! one, since the slot has moved or the node was started again, the slot is walked from its start:
-//! keys may be shown twice, and none that is there all the time is missed. Clients of Valkey take
-//! cursors as they come, but route by the tag.
-//! Not known here: who owns a slot; a cursor is routed like a key.
+//!
+//! The tag hashes to the next slot, so a cursor is routed like a key. Valkey clients treat cursors
+//! as opaque, but route by the tag. The order identifies the key order of this process. If a cursor
+//! has a different one, because the slot moved or the node restarted, the slot is scanned from its
+//! start. Keys may be returned twice, but none that is present throughout is missed.
 
 use holdfast_store::number::{parse_i64, parse_u64};
 use holdfast_wire::slot::{SLOTS, Slot, key_slot, tag_of_slot};

@@ -1,6 +1,4 @@
-//! CLUSTER SLOT-STATS, as in Valkey: what the slots of this node hold and cost.
-//!
-//! Not known here: how it is counted.
+//! CLUSTER SLOT-STATS, as in Valkey: usage statistics of this node's slots.
 
 use holdfast_store::number::parse_i64;
 use holdfast_wire::slot::{SLOTS, Slot};

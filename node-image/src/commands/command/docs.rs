@@ -1,6 +1,4 @@
-//! COMMAND DOCS: the command table and the manual as people read them.
-//!
-//! Not known here: where either is written down.
+//! COMMAND DOCS, built from the command table and the manual.
 
 use holdfast_wire::resp::ReplyBuf;
 

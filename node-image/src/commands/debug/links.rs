@@ -1,6 +1,4 @@
-//! DEBUG CLUSTERLINK and DROP-CLUSTER-PACKET-FILTER: faults of the network between nodes.
-//!
-//! Not known here: the links.
+//! DEBUG CLUSTERLINK and DROP-CLUSTER-PACKET-FILTER: inject network faults between nodes.
 
 use holdfast_store::number::parse_i64;
 use holdfast_wire::id::NodeId;

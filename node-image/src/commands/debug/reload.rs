@@ -1,6 +1,4 @@
-//! DEBUG RELOAD and LOADAOF: the data as a start would read it.
-//!
-//! Not known here: formats.
+//! DEBUG RELOAD and LOADAOF: reload the data as startup would.
 
 use super::allowed;
 use crate::commands::{CommandError, Ctx, Outcome};

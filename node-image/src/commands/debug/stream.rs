@@ -1,6 +1,4 @@
-//! DEBUG REPLICATE and AOF-FLUSH-SLEEP: what readers of the effect log do when things go wrong.
-//!
-//! Not known here: the log.
+//! DEBUG REPLICATE and AOF-FLUSH-SLEEP: inject faults for the readers of the effect log.
 
 use std::time::Duration;
 

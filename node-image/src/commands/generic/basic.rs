@@ -1,4 +1,4 @@
-//! Whether keys are there, deleting, naming and copying them.
+//! Commands that test, delete, rename and copy keys.
 
 use crate::commands::parse::{integer_32, integer_or, is_word};
 use crate::commands::{CommandError, Ctx, connection};

@@ -1,4 +1,4 @@
-//! How values are kept and used.
+//! The OBJECT command: encoding and access statistics of a value.
 
 use holdfast_store::{StringValue, Tracking, Value};
 

@@ -1,8 +1,8 @@
-//! Walking the keys of a database.
+//! SCAN and KEYS.
 //!
-//! A step of SCAN looks at about COUNT buckets' worth of keys. Where a pattern or a type leaves
-//! little over, it goes on for ten times as many, then returns with what there is.
-//! In cluster mode, a pattern such as `{tag}*` confines SCAN and KEYS to the slot of its tag.
+//! One SCAN call examines about COUNT buckets. If a pattern or type filter leaves few keys, it
+//! examines up to ten times as many. In cluster mode, a pattern such as `{tag}*` confines SCAN and
+//! KEYS to the slot of its tag.
 
 use holdfast_store::number::parse_u64;
 use holdfast_store::{KeyView, glob};

@@ -1,7 +1,7 @@
-//! SORT: the elements of a collection by their value, or by what other keys hold about them.
+//! SORT: sorts the elements of a collection by value, or by weights in other keys.
 //!
-//! Elements that compare equal are put in the order of their bytes, so that the result does not
-//! depend on the way of sorting; only an ALPHA sort by other keys leaves them as they were.
+//! Ties are broken by comparing bytes, so the result does not depend on the sorting algorithm. Only
+//! an ALPHA sort by other keys leaves ties in their original order.
 
 use std::cmp::Ordering;
 use std::ops::Deref;

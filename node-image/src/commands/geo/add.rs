@@ -1,4 +1,4 @@
-//! GEOADD: members with their places, kept as scores. Replicas get the ZADD that it comes to.
+//! GEOADD, which is replicated as the equivalent ZADD.
 
 use holdfast_store::float;
 use holdfast_store::geo::Point;

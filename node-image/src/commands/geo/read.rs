@@ -1,4 +1,4 @@
-//! Where members are, and how far from each other.
+//! GEOPOS, GEOHASH and GEODIST.
 
 use holdfast_store::geo::Point;
 use holdfast_store::sorted_set::SortedSet;

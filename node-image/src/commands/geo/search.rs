@@ -1,4 +1,4 @@
-//! Searches: the members inside a circle, a box or a polygon, given out or stored.
+//! Searches for the members inside a circle, a box or a polygon, and returns or stores them.
 
 use std::cmp::Ordering;
 

@@ -1,8 +1,7 @@
-//! Setting, giving and deleting fields.
+//! Commands that set, get and delete hash fields.
 //!
-//! A field whose time is over is still in the hash, on replicas as well, and there it looks alive
-//! to what the stream brings. So the effect of a command that met one is what it came to, not what
-//! was sent.
+//! An expired field remains in the hash until it is removed, and on a replica it appears live to
+//! replicated commands. So a command that met one is replicated as its result, not verbatim.
 
 use holdfast_store::float::{self, FloatError};
 use holdfast_store::hash::HashView;

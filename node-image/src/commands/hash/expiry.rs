@@ -1,7 +1,7 @@
-//! When fields of a hash expire, as in Valkey 9.
+//! Hash field expiry commands, as in Valkey 9.
 //!
-//! Replicas get a point in time, never a distance from now; and an HDEL where that point has
-//! passed already. A field whose time is over stays hidden until the active cycle removes it.
+//! Replicas get an absolute time, never a relative one, or an HDEL if that time has passed. An
+//! expired field stays hidden until the active cycle removes it.
 
 use holdfast_store::hash::HashView;
 use holdfast_store::number::IntText;

@@ -1,6 +1,4 @@
-//! The words `FIELDS numfields field...`, which end the requests about expiry.
-//!
-//! Not known here: what stands before them.
+//! Parses the `FIELDS numfields field...` arguments of the field expiry commands.
 
 use crate::commands::CommandError;
 use crate::commands::parse::{integer, is_word};

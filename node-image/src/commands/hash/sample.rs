@@ -1,4 +1,4 @@
-//! Fields chosen by chance, and fields in steps.
+//! HRANDFIELD and HSCAN.
 
 use holdfast_store::random::Random;
 use holdfast_store::string::Text;

@@ -1,7 +1,6 @@
-//! Reading and writing fields together with their expiry: HSETEX, HGETEX, HGETDEL.
+//! HSETEX, HGETEX and HGETDEL.
 //!
-//! Conditions do not reach replicas: the primary has decided already. Not known here: the active
-//! cycle.
+//! Conditions are not replicated, because the primary has already evaluated them.
 
 use holdfast_store::number::IntText;
 

@@ -1,8 +1,7 @@
-//! INFO's section "memory".
+//! The `memory` section of INFO.
 //!
-//! What the allocator holds in reserve is not told by it: the kernel's number of resident bytes is
-//! the truth about the process, and stands beside what is counted. Not known here: how it is
-//! counted (`crate::engine::keyspace::memory`).
+//! The allocator's reserves are not reported. The resident set size from the kernel is shown next
+//! to the node's own accounting instead.
 
 use std::fmt::Write as _;
 

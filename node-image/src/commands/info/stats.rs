@@ -1,6 +1,4 @@
 //! INFO's sections "stats", "commandstats", "errorstats" and "latencystats".
-//!
-//! Not known here: who counts.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,7 @@
-//! Adding and taking at the ends of lists, and moving from one to another.
+//! Commands that push, pop and move elements at the ends of lists.
 //!
-//! A key whose last element goes is gone. What was taken by a command that names several keys
-//! reaches replicas as LPOP or RPOP of the one key that had something.
+//! A key is removed with its last element. A pop from one of several keys is replicated as LPOP or
+//! RPOP of that key.
 
 use holdfast_store::list::{End, List};
 use holdfast_store::number::IntText;

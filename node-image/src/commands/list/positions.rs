@@ -1,4 +1,4 @@
-//! Elements at places in the middle of lists, and searching for them.
+//! List commands that work with indexes or search for elements.
 
 use std::borrow::Cow;
 

@@ -1,18 +1,17 @@
-//! Arguments of commands in one line of text, and the tree that COMMAND DOCS tells.
+//! Parses the one-line notation for command arguments into the tree that COMMAND DOCS returns.
 //!
+//! ```text
 //!   key value [condition:<NX | XX>@2.6.12] [GET@6.2.0] [EX seconds:integer] [LIMIT limit:(a b)]
+//! ```
 //!
-//! - `name:type` is an argument; the type may be left out for `key` and `pattern`, which are of the
-//!   type of that name, and for strings.
-//! - A word without small letters is a token. It belongs to the argument behind it; where a token,
-//!   a bracket or nothing stands behind it, it is an argument of its own with its name in small
-//!   letters, or with the name before the colon: `change:CH`.
-//! - `name:<a | b>` is one of several, `name:(a b)` all of them in this order.
-//! - `[a]` may be left out; `a...` may be repeated, `a+...` together with its token.
-//! - `@6.2.0` is the version that brought it, `!2.8.12` the one that advised against it.
-//! - Keys belong to the key specifications in their order; `#0` says another place.
-//!
-//! Not known here: what commands do, and where these lines are kept.
+//! - `name:type` is an argument. The type may be omitted for strings, and for arguments named `key`
+//!   or `pattern`, which have the type of that name.
+//! - An upper-case word is a token, and belongs to the following argument. If a token, a bracket or
+//!   nothing follows, it is an argument itself, named in lower case or explicitly: `change:CH`.
+//! - `name:<a | b>` is a choice, and `name:(a b)` is a sequence.
+//! - `[a]` is optional. `a...` may repeat, and `a+...` repeats together with its token.
+//! - `@6.2.0` is the version that added an argument, and `!2.8.12` the one that deprecated it.
+//! - Keys map to the key specifications in order; `#0` selects one explicitly.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Promises of the manual, and the table of commands in the docs that is written from it.
+//! Tests of the manual, and the generator of `docs/reference/commands.md`.
 
 use super::*;
 use crate::commands::{Group, table};

@@ -1,7 +1,7 @@
-//! Operations between sets: what several have in common, any of them has, or only the first has.
+//! Intersection, union and difference of sets.
 //!
-//! The sets are looked at in place; only the result is made anew. A key that is not there counts
-//! as an empty set, a key of another type refuses the whole command.
+//! The inputs are read in place, and only the result is allocated. A missing key counts as an empty
+//! set, and a key of another type fails the whole command.
 
 use std::collections::HashSet;
 

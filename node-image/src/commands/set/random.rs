@@ -1,4 +1,4 @@
-//! Members chosen by chance, to look at or to take. Replicas are told which ones were taken.
+//! SRANDMEMBER and SPOP. Replicas are sent the members that were removed.
 
 use holdfast_store::random::Random;
 use holdfast_store::set::Set;

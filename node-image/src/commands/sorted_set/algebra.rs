@@ -1,7 +1,7 @@
-//! Operations between sorted sets, and sets, whose members all have the score 1.
+//! Intersection, union and difference of sorted sets. Members of plain sets have the score 1.
 //!
-//! Union and intersection weigh the scores of each input and put them together; a difference
-//! keeps the scores of the first input. The inputs are looked at in place.
+//! Union and intersection weight and aggregate the scores. A difference keeps the scores of the
+//! first input. The inputs are read in place.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,8 +1,7 @@
-//! Commands on sorted sets that wait for a member.
+//! Blocking sorted set commands.
 //!
-//! As with lists (`blocking_list.rs`): each first tries what its sister that does not wait would
-//! do, and is run again from the start whenever one of its keys was written. What it then takes
-//! reaches replicas as the sister's command.
+//! As with lists, each first tries its non-blocking variant, and runs again from the start whenever
+//! one of its keys is written. It is replicated as the non-blocking variant.
 
 use super::pop::{End, PopMany, take};
 use crate::commands::blocking_list::wait;

@@ -1,6 +1,4 @@
-//! The words for ranges of sorted sets: by score, by name, by place.
-//!
-//! Every range comes down to places: where it starts, and how many members it has.
+//! Parses sorted set ranges by score, name or rank, and resolves them to a start and a count.
 
 use holdfast_store::float;
 use holdfast_store::sorted_set::SortedSet;

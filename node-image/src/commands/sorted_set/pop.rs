@@ -1,7 +1,6 @@
-//! Taking members from either end of a sorted set.
+//! Commands that pop members from either end of a sorted set.
 //!
-//! What was taken by a command that names several keys reaches replicas as ZPOPMIN or ZPOPMAX of
-//! the one key that had something.
+//! A pop from one of several keys is replicated as ZPOPMIN or ZPOPMAX of that key.
 
 use holdfast_store::number::IntText;
 use holdfast_store::string::Text;

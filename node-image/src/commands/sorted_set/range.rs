@@ -1,4 +1,4 @@
-//! Ranges of places, scores and names: given out, counted, stored, removed.
+//! Commands that return, count, store or remove a range of ranks, scores or names.
 
 use holdfast_store::sorted_set::SortedSet;
 

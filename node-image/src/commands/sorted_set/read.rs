@@ -1,4 +1,4 @@
-//! Looking at members: scores, places, members by chance and in steps.
+//! Commands that read scores and ranks, and ZRANDMEMBER and ZSCAN.
 
 use holdfast_store::random::Random;
 use holdfast_store::sorted_set::SortedSet;

@@ -1,6 +1,4 @@
-//! Streams of the keyspace, and entries as replies.
-//!
-//! Not known here: which entries a command is about.
+//! Looks up streams, and writes their entries as replies.
 
 use holdfast_store::listpack::Element;
 use holdfast_store::stream::{Entry, Stream, StreamId};

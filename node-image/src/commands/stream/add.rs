@@ -1,9 +1,7 @@
-//! Appending and trimming.
+//! XADD and XTRIM.
 //!
-//! Replicas get the id that was made, and an exact length or an exact least id where the client
-//! left it to the server how much goes.
-//!
-//! Not known here: readers; those who wait are woken by the touched key.
+//! Replicas get the generated id, and an exact length or minimum id in place of approximate
+//! trimming.
 
 use std::borrow::Cow;
 

@@ -1,10 +1,8 @@
-//! XCLAIM and XAUTOCLAIM: pending entries get another consumer.
+//! XCLAIM and XAUTOCLAIM: transfer pending entries to another consumer.
 //!
-//! Replicas and the file get XCLAIM with absolute times and counts (`propagate.rs`). An entry that
-//! is no longer in the stream stops being pending; the same XCLAIM tells it, since it finds no
-//! entry there either.
-//!
-//! Not known here: how entries became pending.
+//! They are propagated as XCLAIM with absolute times and counts (`propagate.rs`). An entry that was
+//! deleted from the stream stops being pending. The same XCLAIM has that effect on a replica,
+//! because it finds no entry there either.
 
 use holdfast_store::stream::{Group, Log, Pending, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;

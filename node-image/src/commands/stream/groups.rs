@@ -1,6 +1,4 @@
 //! XGROUP and XACK.
-//!
-//! Not known here: what consumers were given.
 
 use holdfast_store::stream::{Group, Stream, StreamId};
 

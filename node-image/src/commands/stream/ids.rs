@@ -1,9 +1,4 @@
-//! Ids of entries as clients write them.
-//!
-//! Numbers are read as Redis reads them, which is generous: blanks, a sign and leading zeros may
-//! stand before the digits.
-//!
-//! Not known here: streams.
+//! Parses stream ids. As in Redis, spaces, a sign and leading zeros may precede the digits.
 
 use holdfast_store::number::parse_i64;
 use holdfast_store::stream::StreamId;

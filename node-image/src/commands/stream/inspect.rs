@@ -1,6 +1,4 @@
-//! XINFO: what a stream, its groups and their consumers are like.
-//!
-//! Not known here: how they became so.
+//! XINFO: information about a stream, its groups and their consumers.
 
 use holdfast_store::stream::{Consumer, Group, Log, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;

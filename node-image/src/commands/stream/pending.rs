@@ -1,6 +1,4 @@
-//! XPENDING: what consumers were given and have not acknowledged.
-//!
-//! Not known here: how that changes.
+//! XPENDING: entries that were delivered but not acknowledged.
 
 use holdfast_store::stream::{Group, Pending, StreamId};
 use holdfast_wire::resp::ReplyBuf;

@@ -3,8 +3,6 @@
 //! Redis writes one XCLAIM of about 170 bytes for each entry, many times the size of a small entry.
 //! A short run of entries keeps that form, which tools that read the replication stream expect.
 //! A long run of entries with the same consumer, time and count shares each XCLAIM.
-//!
-//! Not known here: why an entry changed its consumer.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
 //! Listing, counting and deleting entries, and the last id.
-//!
-//! Not known here: groups.
 
 use holdfast_store::stream::{Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;

@@ -1,11 +1,8 @@
-//! XREAD and XREADGROUP: what is new in several streams, or a consumer's own history.
+//! XREAD and XREADGROUP.
 //!
-//! A command that waits is run again as a request in which `$` has become the id that it meant.
-//! What a group gives to a consumer reaches replicas as XCLAIM (`propagate.rs`), and as the group's
-//! new position; history changes only when and how often an entry was given, which replicas are
-//! not told.
-//!
-//! Not known here: queues of waiting clients and time.
+//! A blocked command runs again with `$` replaced by the id that it stood for. A delivery to a
+//! consumer is replicated as XCLAIM (`propagate.rs`) and as the group's new position. Reading a
+//! consumer's history changes only delivery times and counts, which are not replicated.
 
 use holdfast_store::stream::{Group, Log, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;

@@ -1,7 +1,7 @@
-//! Setting and giving strings.
+//! Commands that set and get strings.
 //!
-//! An expiry reaches replicas as a point in time, conditions and GET do not reach them: the
-//! primary has decided already.
+//! An expiry is replicated as an absolute time. Conditions and GET are not replicated, because the
+//! primary has already evaluated them.
 
 use holdfast_store::StringValue;
 use holdfast_store::number::IntText;

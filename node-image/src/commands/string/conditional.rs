@@ -1,6 +1,6 @@
-//! Commands of Valkey that change strings under a condition: DELIFEQ and MSETEX.
+//! Valkey's conditional string commands, DELIFEQ and MSETEX.
 //!
-//! Replicas hear what it came to, in words that Redis 7.0 knows as well.
+//! Their result is replicated with commands that Redis 7.0 also understands.
 
 use holdfast_store::number::parse_i64;
 

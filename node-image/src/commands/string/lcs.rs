@@ -1,8 +1,7 @@
-//! The longest common subsequence of two strings.
+//! LCS: the longest common subsequence of two strings.
 //!
-//! The classic table: `lengths[i][j]` is the length for the first `i` bytes of one and the first
-//! `j` of the other; the way back through it finds the subsequence, and the runs of places in
-//! which both strings go along with it.
+//! `lengths[i][j]` is the result for the first `i` bytes of one string and the first `j` of the
+//! other. Backtracking through the table yields the subsequence and the matching ranges.
 
 use holdfast_store::Value;
 use holdfast_wire::resp::ReplyBuf;

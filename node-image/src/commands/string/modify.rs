@@ -1,4 +1,4 @@
-//! Changing strings in place: parts of them, and numbers.
+//! Commands that modify a string in place: ranges and counters.
 
 use holdfast_store::StringValue;
 use holdfast_store::float::{self, FloatError};

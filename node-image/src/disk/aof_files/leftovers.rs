@@ -1,15 +1,14 @@
-//! What a crash leaves in the directory of the set, or who has switched the file off.
+//! Cleans up files left in the AOF directory by a crash or by disabling the AOF.
 //!
 //! ```text
-//!   never finished (temp-...)                     -> removed at start
-//!   numbered above the set: begun, never named    -> removed at start
-//!   of a set, but there is no manifest            -> kept under another name
-//!   a set that is older than the snapshot file    -> removed when that is written
+//!   incomplete (temp-...)                         -> removed at startup
+//!   numbered above the set, never in a manifest   -> removed at startup
+//!   part of a set whose manifest is missing       -> kept under another name
+//!   a set older than the RDB file                 -> removed when that file is written
 //! ```
 //!
-//! Bases are as large as the data: a volume with room for two of them has none for a third that
-//! nobody reads. But a set whose manifest was lost may be all that there is, so that nothing of it
-//! is ever overwritten. Not known here: what the files hold.
+//! A base file is as large as the data, so a volume sized for two has no room for an unused third.
+//! But a set that lost its manifest may be the only copy, so it is never overwritten.
 
 use std::fs::{self, DirEntry};
 use std::io;

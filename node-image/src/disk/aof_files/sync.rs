@@ -1,6 +1,4 @@
-//! Fsync of the increment that is being written, at once or on another thread.
-//!
-//! Not known here: when to sync, and on which thread.
+//! Syncs the current incremental file, inline or on another thread.
 
 use std::fs::File;
 use std::io;

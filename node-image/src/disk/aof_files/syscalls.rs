@@ -1,6 +1,4 @@
-//! The two calls by which an increment reaches the disk, where the disk's simulator sees them.
-//!
-//! Not known here: what is written.
+//! The write and sync calls for incremental files, which the disk simulator intercepts.
 
 use std::fs::File;
 use std::io::{self, Write};

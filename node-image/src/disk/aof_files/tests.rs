@@ -1,4 +1,4 @@
-//! Promises of the set of files.
+//! Tests of the AOF file set.
 
 use std::os::unix::fs::MetadataExt;
 

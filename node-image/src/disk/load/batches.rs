@@ -1,10 +1,9 @@
-//! The batches of an increment as the loader meets them: whole, damaged, or never written.
+//! Classifies the batches of an incremental file as complete, corrupt or never written.
 //!
-//! Each batch must begin where the one before it ended, in the file and in the effect log. Where
-//! one is damaged there are two stories. A crash of the whole machine may leave out pages that were
-//! never synced although later ones reached the disk: what follows is lost to nobody who was
-//! promised it, and is cut. Anything else is damage to what was safe, and is refused.
-//! Not known here: what the commands do.
+//! Each batch must start where the previous one ended, both in the file and in the effect log. A
+//! damaged batch has two possible causes. After a power loss, unsynced pages may be missing
+//! although later ones reached the disk. That data was never promised to be durable, so it is
+//! truncated. Anything else is corruption of durable data, and is refused.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};

@@ -1,4 +1,4 @@
-//! Why the files of a start cannot be read.
+//! Errors that prevent loading the data files.
 
 use std::io;
 use std::path::PathBuf;

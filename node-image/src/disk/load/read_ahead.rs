@@ -1,8 +1,6 @@
-//! A start reads on two processors: files are read, summed and decoded on a thread of their own,
-//! while the core takes in what came before.
+//! Reads, checksums and decodes files on a separate thread while the command thread loads them.
 //!
-//! Only a few parts are on their way, so the thread is never far ahead. Not known here: what the
-//! core does with them.
+//! Only a few chunks are in flight, so the thread is never far ahead.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Promises of batches: what is whole is loaded, what is torn is cut, what is damaged is refused.
+//! Complete batches are loaded, a torn tail is truncated, and corruption is refused.
 
 use holdfast_store::aof::batch::{BatchLine, StreamNames, write_gap, write_own};
 use holdfast_store::aof::write_command;

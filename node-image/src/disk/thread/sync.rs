@@ -6,8 +6,6 @@
 //!                     fsync ─────────────────> Synced        on the background thread
 //!   no         write, Written                                on the disk thread
 //! ```
-//!
-//! Not known here: who waits for which answer.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What the disk thread says when the disk does not do what it should.
+//! What the disk thread reports when the disk fails.
 
 mod crashes;
 

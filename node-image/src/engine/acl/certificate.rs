@@ -1,8 +1,7 @@
-//! Whose certificate is it? The user that `tls-auth-clients-user` reads out of it.
+//! Maps a client certificate to an ACL user (`tls-auth-clients-user`).
 //!
-//! The chain has been checked before: what the certificate says, an authority has signed. A client
-//! whose certificate names no user, or one that is switched off, is a stranger who may still say
-//! AUTH. Not known here: sockets, and what the user may do.
+//! The chain has already been verified. If the certificate names no user or a disabled one, the
+//! client remains unauthenticated and may still send AUTH.
 
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};

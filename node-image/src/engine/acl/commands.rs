@@ -1,16 +1,16 @@
-//! Which commands a selector allows.
+//! The set of commands that a selector allows.
 //!
 //! ```text
-//!   rules     -@all  +@read  -keys  +client|id          what was said, in order: what LIST shows
+//!   rules     -@all  +@read  -keys  +client|id          in order, as ACL LIST shows them
 //!   allowed   0110 1001 ...                             a bit for each command and subcommand
 //!   firsts    select -> {"0"}                           `+select|0`: only with this first argument
 //! ```
 //!
-//! The bits decide; the rules are kept so that they can be shown and saved. A rule that makes
-//! earlier ones void replaces them, and one that changes nothing is not kept, so that the rules do
-//! not grow with repetition. Invariant: applying the rules to an empty set gives the bits.
+//! The bits decide; the rules are kept for display and saving. A rule replaces the earlier ones
+//! that it overrides, and a rule that changes nothing is dropped, so repetition does not grow the
+//! list.
 //!
-//! Not known here: keys, channels, users.
+//! Invariant: applying the rules to an empty set gives the bits.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
-//! Users in files: the ACL file, and `user` lines of the configuration.
+//! Loads and saves users: the ACL file, and the `user` lines of the configuration.
 //!
-//! An ACL file is read as a whole or not at all; each of its faults is told. Not known here: what
-//! rules mean.
+//! An ACL file is applied completely or not at all, and every error in it is reported.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,4 @@
-//! What was refused, for ACL LOG: the newest first, equal refusals within a minute as one.
-//!
-//! Not known here: why something is refused.
+//! ACL LOG: denied operations, newest first. Identical denials within a minute share an entry.
 
 use std::collections::VecDeque;
 

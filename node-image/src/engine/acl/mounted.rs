@@ -1,25 +1,26 @@
-//! Passwords, users and the configuration from mounted files, which change while the node runs.
+//! Reloads passwords, users and the configuration from mounted files.
 //!
-//! Kubernetes brings a changed Secret into each pod in its own time, up to two minutes apart. So
-//! that nobody is refused meanwhile, a new password is accepted at once, shown to other nodes after
-//! half of `password-file-grace`, and the former one is dropped at its end:
+//! Kubernetes updates a Secret in each pod separately, up to 2 minutes apart. So that no connection
+//! is refused meanwhile, a new password is accepted at once, and is sent to other nodes after half
+//! of `password-file-grace`. The old one is dropped when the grace period ends:
 //!
 //! ```text
-//!   the change is seen           half                          end
-//!   | accepts both, shows the former | accepts both, shows the new | accepts and shows the new
+//!   change seen                   half                          end
+//!   | accepts both, sends the old | accepts both, sends the new | accepts and sends the new
 //! ```
-//! A grace that is set to 0 ends all this at once: for a password that others have got hold of.
 //!
-//! A process that starts meanwhile knows the new one alone, and others may know only the former.
-//! A node that is refused shows the *peers' password* then, which is made from the control port's.
+//! Setting the grace period to 0 ends the rotation at once, for a leaked password.
 //!
-//! A line break at the end of `requirepass-file` is not part of the password, but an application
-//! that reads the same Secret sends it. The file's exact content is therefore an alias, accepted
-//! for as long as the password itself is.
+//! A process that starts during a rotation knows only the new password, while others may know only
+//! the old one. A node that is refused then tries the *peer password*, which is derived from the
+//! control port's password.
 //!
-//! Users from `users-file` are replaced one by one: who stays keeps its connections, who is gone
-//! loses them, and a line that makes no sense leaves its user as it was.
-//! Not known here: how Kubernetes mounts files, and what rules mean.
+//! A trailing line break in `requirepass-file` is not part of the password, but an application that
+//! reads the same Secret sends it. The file's exact content is therefore accepted as an alias for
+//! as long as the password itself.
+//!
+//! Users from `users-file` are replaced one by one. A remaining user keeps its connections, a
+//! removed user loses them, and an invalid line leaves its user unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;

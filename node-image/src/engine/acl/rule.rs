@@ -1,6 +1,4 @@
-//! What can be wrong with a rule of ACL SETUSER, a `user` line or the ACL file.
-//!
-//! The texts are those that clients and suites know.
+//! Errors in a rule of ACL SETUSER, a `user` line or the ACL file. The texts match Redis.
 
 /// A rule that cannot be applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
-//! A selector: commands, the keys that they may touch, the channels that they may use.
+//! An ACL selector: the allowed commands, keys and channels.
 //!
-//! A request must fit one selector in all three. Not known here: whose selector it is.
+//! A request must satisfy all three in a single selector.
 
 use holdfast_store::glob;
 

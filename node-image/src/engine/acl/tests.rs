@@ -1,4 +1,4 @@
-//! What users may do, as sentences.
+//! Tests of ACL rules and permission checks.
 
 use super::*;
 use crate::commands::table;

@@ -1,6 +1,4 @@
-//! A user: whether and how to log in, and what is allowed then.
-//!
-//! Passwords are kept as SHA-256 only. Not known here: which other users there are.
+//! An ACL user: its credentials and its selectors. Passwords are stored only as SHA-256 hashes.
 
 use super::rule::RuleError;
 use super::selector::{Denied, Selector};

@@ -1,11 +1,11 @@
-//! Clients that wait for keys, in the order in which they came.
+//! Clients blocked on keys, in arrival order.
 //!
-//! For each key a queue; a client that waits for several keys stands in several queues. A queue is
-//! divided into lanes (`demand.rs`), so that a write costs the waiters that it serves and one more
-//! for each lane, however many there are. Joining and leaving cost O(log N) for each key.
+//! Each key has a queue, and a client blocked on several keys is in several queues. A queue is
+//! divided into lanes by what its clients need (`demand.rs`). A write therefore costs the clients
+//! that it serves plus one per lane, however many wait. Joining and leaving cost O(log N) per key.
 //!
-//! A touched key that somebody waits for is remembered until the unit of work is over, then the
-//! core runs waiting commands again, the oldest first. Not known here: what the commands do.
+//! A written key that has waiters is remembered until the unit of work ends. Then the blocked
+//! commands run again, oldest first.
 
 pub(crate) mod demand;
 

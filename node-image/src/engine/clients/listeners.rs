@@ -1,8 +1,8 @@
-//! CONFIG SET of `port` and `bind`: other sockets to listen on, while clients stay connected.
+//! Replaces the listeners on CONFIG SET of `port` or `bind`, while clients stay connected.
 //!
-//! A port that is free is opened before the old one is closed. Where old and new addresses stand
-//! in each other's way (`*` and `127.0.0.1` at one port), the old ones go first and come back if
-//! the new ones cannot be opened. Not known here: the port of the cluster bus, which stays.
+//! A free port is opened before the old one is closed. If old and new addresses conflict (`*` and
+//! `127.0.0.1` on one port), the old ones are closed first, and are restored if the new ones fail.
+//! The cluster bus port does not change.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,20 +1,17 @@
-//! What connections cost, and ending the costliest when all together cost too much.
+//! Accounts for client memory, and evicts the largest clients when the total is too high.
 //!
-//! `maxmemory-clients` bounds the sum over ordinary clients and subscribers; what it does not bound
-//! counts against `maxmemory`. A client is counted again whenever it was read from, written to or
-//! sent a message. When the sum is too large, the largest clients are ended first, until it is
-//! not. CLIENT NO-EVICT saves a client from that, though what it costs still counts. The input
-//! of a migration does not count, or a large key could never move. Without a bound nothing is
-//! counted.
+//! `maxmemory-clients` limits the total of normal and Pub/Sub clients. Whatever it does not limit
+//! counts against `maxmemory`. A client is measured again after each read, write or message. Above
+//! the limit, the largest clients are disconnected first. CLIENT NO-EVICT exempts a client, but its
+//! memory still counts. A migration's input does not count, or a large key could never move.
+//! Without a limit nothing is measured.
 //!
-//! What may wait for one client is bounded by `client-output-buffer-limit`, also within one
-//! command, whose reply is given up as soon as it is over (see [`Bound`]). Without such a limit a
-//! reply may take most of the memory that is left: beyond that the kernel would end the process,
-//! and all clients with it.
+//! `client-output-buffer-limit` limits one client's pending output, even within a single command,
+//! whose reply is abandoned as soon as it exceeds the limit (see [`Bound`]). Without that limit a
+//! reply may use most of the remaining memory. Beyond that the kernel would kill the process.
 //!
-//! Buffers keep room for what will come next, and give back what was not needed of late: each
-//! client is looked at twice a second. Not known here: replicas' and the primary's connections,
-//! which have bounds of their own.
+//! Twice a second, each client's buffers release capacity that was not used recently. Replication
+//! connections have their own limits.
 
 use std::mem::size_of;
 

@@ -1,8 +1,7 @@
-//! MONITOR: clients that see every command that runs.
+//! MONITOR: streams every executed command to clients.
 //!
-//! A line a command, in the order in which they ran; administration is left out, and so are the
-//! secrets within requests. Costs nothing while nobody looks. Not known here: which commands are
-//! secret (`latency::redacted`).
+//! Commands appear in execution order. Administrative commands are omitted, and secrets are
+//! redacted. Without a monitoring client it costs nothing.
 
 use holdfast_wire::resp::request::push_quoted;
 

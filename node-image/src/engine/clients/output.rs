@@ -1,14 +1,15 @@
-//! The replies of one client on their way out, in order.
+//! A client's ordered output queue.
 //!
-//! A queue of segments. A segment of bytes may depend on a turn of the event loop and leaves when
-//! the disk has what that turn wrote (`engine/persistence/held_output.rs`);
-//! a promised segment leaves when its reply has come.
-//! What stands behind a segment that waits, waits too:
+//! The queue consists of segments. A segment of bytes may depend on an event loop turn, and is sent
+//! once that turn's writes are on disk (`persistence/held_output.rs`). A promised segment is sent
+//! once its reply has arrived. Everything behind a waiting segment waits too:
 //!
+//! ```text
 //!   sealed: [bytes, after 120] [promised #7] [bytes, after 200]   open: bytes, after 200
+//! ```
 //!
-//! New bytes go to `open`, which is sealed only when its dependency changes, so that a pipeline of
-//! a thousand small replies is one buffer and one write. Not known here: sockets, other clients.
+//! New bytes go to `open`, which is sealed only when its dependency changes. A pipeline of a
+//! thousand small replies is thus one buffer and one write.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};

@@ -1,8 +1,7 @@
-//! Pauses: CLIENT PAUSE, and the cluster's pause of writes during a hand-over.
+//! Client pauses.
 //!
-//! A third one is the want of leave (`engine/dispatch/write_lease.rs`), a fourth one FAILOVER, a
-//! fifth one an end that cannot be called off (`engine/shutdown.rs`). Several can be on at the same
-//! time; the longer and the stronger one wins. Not known here: which clients wait, and for what.
+//! The sources are CLIENT PAUSE, a cluster switchover, a missing write lease, FAILOVER, and a
+//! shutdown that can no longer be aborted. Several can be active; the longest and strictest wins.
 
 /// What a pause stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

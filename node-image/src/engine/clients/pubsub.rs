@@ -1,4 +1,4 @@
-//! Publish and subscribe: who listens to what, and getting a message to them.
+//! Pub/Sub subscriptions and message delivery.
 //!
 //! ```text
 //!   channels   news ──> {client 3, client 7}          PUBLISH, over the bus to all nodes
@@ -6,13 +6,12 @@
 //!   shard      slot 812 ── {news} ──> {client 9}      SPUBLISH, over the bus to the slot's shard
 //! ```
 //!
-//! Each client remembers its own subscriptions too, so that it can leave without a search. A
-//! message is encoded once a dialect, whoever many hear it. Messages are delivered at most once:
-//! who reads too slowly is cut off at its output limit (class `pubsub`).
+//! Each client also records its own subscriptions, so it can unsubscribe without a search. A
+//! message is encoded once per protocol version, however many subscribers it has. Delivery is at
+//! most once: a slow subscriber is disconnected at its output limit (class `pubsub`).
 //!
-//! Invariant: a client stands in a table exactly when the table's name stands in its own
-//! [`Subscriptions`]; no name is kept without a client. Not known here: the bus, replicas, and
-//! what the messages say.
+//! Invariant: a client is in a table entry exactly when the entry's name is in its
+//! [`Subscriptions`]; no entry is empty.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,19 +1,17 @@
-//! Client-side caching: telling clients that what they keep a copy of has changed.
+//! Client-side caching: sends invalidation messages when tracked keys change.
 //!
 //! ```text
-//!   default    key ──> {serials of clients that read it}    forgotten once they are told
-//!   broadcast  prefix ──> clients, and keys changed this turn (with who changed them)
+//!   default    key ──> {serials of clients that read it}    removed once they are notified
+//!   broadcast  prefix ──> clients, and the keys changed this turn (with their writers)
 //! ```
 //!
-//! A client in default mode is remembered with each key that it reads, and told at once when the
-//! key changes; the client whose command changed it is told behind that command's reply. In
-//! broadcast mode nothing is remembered: the keys that changed in a turn are told together when
-//! the turn ends. The table of keys is bounded (`tracking-table-max-keys`): a key that finds no
-//! room takes the place of another, whose readers are told as if it had changed.
+//! In default mode, a client is recorded for each key that it reads, and is notified as soon as the
+//! key changes. The client that changed it is notified after that command's reply. In broadcast
+//! mode reads are not recorded, and all keys changed in a turn are sent at its end. When the table
+//! reaches `tracking-table-max-keys`, a new key evicts another, whose readers are invalidated.
 //!
-//! A client that has gone, or has turned tracking off, is not looked for in the table: its serial
-//! finds nobody when a key changes. Not known here: how a client asks for it
-//! (`commands/client/tracking.rs`).
+//! A client that disconnects or disables tracking is not removed from the table. Its serial simply
+//! matches no client when a key changes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

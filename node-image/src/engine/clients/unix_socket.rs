@@ -1,7 +1,7 @@
-//! `unixsocket`: clients of this machine that come by a name in the file system.
+//! The Unix socket listener (`unixsocket`).
 //!
-//! Whoever may write the file may connect, so that `unixsocketperm` is what protects it; protected
-//! mode does not concern it. Not known here: what such a client says.
+//! Anyone who may write the file may connect. `unixsocketperm` protects it, and protected mode does
+//! not apply.
 
 use std::fs;
 use std::io;

@@ -2,8 +2,6 @@
 //!
 //! A key leaves the table when it is touched: the transactions of all its watchers have failed
 //! by then, so later writes have nobody to notify.
-//!
-//! Not known here: what a transaction does when a watched key was touched.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

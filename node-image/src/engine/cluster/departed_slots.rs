@@ -1,9 +1,8 @@
-//! Tells clients that depend on keys of a slot when this node stops seeing the writes to it.
+//! Invalidates tracked and watched keys when this node stops seeing the writes to their slot.
 //!
-//! Deleting the slot's keys would tell them only about keys that exist. A client may also have
-//! cached, or be watching, a key that is absent here and will be created at the new owner. The same
-//! holds from the moment a slot is marked MIGRATING, since new keys are then created at the target.
-//! Not known here: why the routing has changed.
+//! Deleting the slot's keys would cover only keys that exist. A client may also have cached, or be
+//! watching, a key that is absent here and will be created on the new owner. The same applies once
+//! a slot is marked MIGRATING, because new keys are then created on the target.
 
 use holdfast_cluster::SlotMap;
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};

@@ -1,6 +1,4 @@
-//! What a core runs that no client of its own asked for: its primary's stream, and its file.
-//!
-//! Not known here: where the bytes come from.
+//! Applies commands that do not come from a client: the replication stream and the AOF.
 
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::slot::SlotSet;

@@ -1,4 +1,4 @@
-//! A core without threads around it, for tests of what needs one.
+//! A `Core` without threads, for tests.
 
 use std::net::{TcpListener, TcpStream};
 

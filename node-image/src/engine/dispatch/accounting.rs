@@ -1,7 +1,4 @@
-//! What a command that has run cost: its bytes, for the logs of large ones, and all of it for the
-//! slot of its keys.
-//!
-//! Not known here: how long is slow (see `latency`).
+//! Records what a command cost, for the logs of large commands and the slot statistics.
 
 use std::time::Duration;
 

@@ -1,20 +1,19 @@
-//! Commands that must wait before they run, so that memory stays bounded and no key changes while
-//! it is on its way.
+//! Delays commands to keep memory bounded and to protect keys that are being migrated.
 //!
 //! ```text
-//!   a key is on its way to another node      -> whoever would write it
-//!   old values that a snapshot still needs   -> whoever would add to them, when they are too many
-//!   keys that cannot make room because of it -> whoever needs memory, while it is short
-//!   effects that the disk has not taken      -> whoever would add to them, when they are too many
-//!   the first base of the append-only file   -> whoever would write what must be durable
-//!   a large string that others read, too     -> whoever would change it and copy it for that
-//!   a host name that is being looked up      -> whoever would listen there (CONFIG SET)
+//!   condition                                  who waits
+//!   a key is being migrated                    its writers
+//!   a snapshot retains too many old values     writers that would add more
+//!   eviction frees nothing because of that     commands that need memory, while it is short
+//!   too many effects await the disk            writers
+//!   the AOF's first base is being written      writers that need durability
+//!   a large string is shared with readers      writers that would have to copy it
+//!   a host name is being resolved              CONFIG SET that would listen on it
 //! ```
 //!
-//! The client waits, the core never does: the event loop tries again each turn, and whatever
-//! changes the matter (an encoder's answer, a disk's, the tick of the clock) brings a turn about.
-//! On a replica the stream of the primary waits, by not being read.
-//! Not known here: how the reasons come to an end.
+//! The client waits, but the thread never does. The event loop retries on each turn, and whatever
+//! ends a condition (the encoder, the disk, a timer) triggers a turn. A replica delays its
+//! primary's stream by not reading it.
 
 use super::keys;
 use super::spec::{Command, Flags, KeyUse};

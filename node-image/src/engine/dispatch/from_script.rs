@@ -1,8 +1,7 @@
-//! A command that a script runs.
+//! Dispatches a command called by a script.
 //!
-//! It joins the unit of work of its script, so that what all of a script's commands did enters the
-//! log as one transaction and the script itself never does. What is checked is what Redis checks,
-//! in its order, with the words that scripts of the field look for. Not known here: Lua.
+//! It joins the script's unit of work, so all its effects enter the log as one transaction and the
+//! script itself is never logged. The checks, their order and their error texts match Redis.
 
 use holdfast_cluster::{Access, Door, Presence, Route};
 use holdfast_wire::resp::ReplyBuf;

@@ -1,6 +1,4 @@
-//! From the bytes that a client has sent to its requests, one after the other.
-//!
-//! Not known here: sockets, and whether a request may run.
+//! Splits a client's input buffer into requests.
 
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::resp::request::{Ahead, Limits, Parser, Step};

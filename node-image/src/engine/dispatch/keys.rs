@@ -1,7 +1,5 @@
-//! Which arguments of a request are keys.
-//!
-//! Read off the key specifications of the command table, or found by the command itself. Not known
-//! here: what the keys hold.
+//! Finds the keys among a request's arguments, by the key specifications in the command table or by
+//! the command's own function.
 
 use super::spec::{Begin, Command, Find, Flags, KeySpec, KeyUse};
 

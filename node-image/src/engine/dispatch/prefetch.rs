@@ -1,6 +1,4 @@
-//! A look at a pipeline's next requests, before the first of them runs.
-//!
-//! Not known here: what the requests mean.
+//! Prefetches the keys of a pipeline's next requests before the first of them runs.
 
 use holdfast_store::store::LOOK_AHEAD_MAX;
 use holdfast_wire::resp::request::{Ahead, Limits};

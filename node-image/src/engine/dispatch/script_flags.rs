@@ -1,9 +1,8 @@
-//! What a script or a function says of itself stands for what its command could say.
+//! Derives a command's flags from those of the script or function that it runs.
 //!
-//! EVAL may write, or may not: nobody knows. A script whose first line has flags says it, and a
-//! function always does; so it is known before it runs whether it waits in a pause of writes, joins
-//! a transaction that writes, or may run on a replica. Not known here: what is refused because of
-//! it.
+//! A plain EVAL may or may not write. A function, or a script with flags in its shebang, declares
+//! it. The dispatcher then knows in advance whether it waits during a write pause, makes a
+//! transaction a writing one, or may run on a replica.
 
 use super::spec::{Command, Flags, Group};
 use crate::engine::core::Core;

@@ -1,7 +1,7 @@
-//! The shape of one entry of the command table.
+//! The type of an entry in the command table.
 //!
-//! Everything that is said about a command is said here once; COMMAND, routing, transactions and
-//! the documentation read it. Not known here: what the command does.
+//! Each property of a command is stated once. COMMAND, routing, transactions and the reference
+//! documentation all read it.
 
 use super::command_table;
 use super::context::Execute;

@@ -1,7 +1,7 @@
-//! From the bytes of a stream, a primary's or a migration's, to its requests.
+//! Splits a replication or migration stream into requests.
 //!
-//! A stream is one long pipeline, and is read like a client's: some requests ahead, whose keys come
-//! into the cache together. Not known here: what is done with a request.
+//! A stream is one long pipeline, and is read like a client's: several requests ahead, with their
+//! keys prefetched together.
 
 use holdfast_wire::resp::request::{Ahead, Limits, Parser, Step};
 

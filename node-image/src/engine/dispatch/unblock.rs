@@ -1,9 +1,8 @@
-//! Commands that waited for keys run again.
+//! Runs blocked commands again when their keys were written.
 //!
-//! A unit of work may touch keys that clients wait for. Once it is over, those clients' commands
-//! are run again, the one that waited longest first, each as a unit of its own; what they touch may
-//! wake others. A command that still finds nothing keeps its place, and those behind it in its lane
-//! are not run. Not known here: what the commands do.
+//! After a unit of work, the commands blocked on its keys run again, oldest first, each as its own
+//! unit. They may unblock others in turn. A command that still finds nothing keeps its position,
+//! and those behind it in its lane are skipped.
 
 use holdfast_cluster::{Access, Down, Presence, Route};
 use holdfast_store::Value;

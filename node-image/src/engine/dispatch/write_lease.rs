@@ -1,20 +1,18 @@
-//! The leave to acknowledge writes, as the core sees it.
+//! The write lease, as enforced by the command thread.
 //!
-//! The bus thread asks the voters and shows here until when this node may acknowledge; the core
-//! looks at each turn's begin and before each reply of a turn goes out. While leave is missing,
-//! writes wait like in a pause (no client loses anything, and with it they go on), and replies that
-//! may speak of writes are withheld: these may be lost to a successor, so nobody may hear that they
-//! are safe. Such are all replies of a turn that wrote, also those that leave in a later one,
-//! because the disk or their reader was slow, and what WAIT and WAITAOF tell.
+//! The bus thread obtains the lease (`cluster/src/lease.rs`) and publishes when it expires. The
+//! command thread checks it at the start of each turn and before sending each reply. Without a
+//! lease, writes wait as in a pause, and resume when it returns. Replies that may confirm a write
+//! are withheld, because a successor may not have that write. These are all replies of a turn that
+//! wrote, even if a slow disk or reader delays them to a later turn, and those of WAIT and WAITAOF.
 //!
-//! A turn may last long, and the bus thread may follow a successor meanwhile. So the core believes
-//! that leave is not needed any more only by a message, which comes behind the one that tells of
-//! the successor:
+//! A turn may be long, and the bus thread may start to follow a successor meanwhile. So the command
+//! thread stops requiring a lease only on a message, which arrives after the role change:
 //!
-//!   bus:   leave ends (at once) ─ others hear of it ─ Role ─ Leave { is_needed: false }
-//!   core:  ... the old turn: replies withheld ......... their clients are cut off ─ a replica
-//!
-//! Not known here: who grants it (`cluster/src/lease.rs`).
+//! ```text
+//!   bus:       lease ends (at once) ─ peers are told ─ role change ─ lease no longer needed
+//!   commands:  ... the old turn: replies withheld .... their clients are closed ─ a replica
+//! ```
 
 use std::sync::atomic::Ordering::Relaxed;
 

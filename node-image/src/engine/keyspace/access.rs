@@ -1,10 +1,8 @@
-//! The keyspace as a command sees it: one database, one instant, values of a known type.
+//! Typed access to the keyspace for a command: one database at one instant.
 //!
-//! [`Ctx::split`] gives it together with the reply, so that a handler can write out what it reads
-//! without a copy. A change of a list or a hash goes through a closure: afterwards a collection
-//! without elements is gone from the keyspace, whatever the closure did.
-//!
-//! Not known here: effects and touched keys; handlers tell those themselves.
+//! [`Ctx::split`] borrows the keyspace together with the reply, so a handler can write what it
+//! reads without copying. Lists and hashes are modified through a closure, after which an empty
+//! collection is removed. Handlers report effects and touched keys themselves.
 
 use holdfast_store::hash::{Hash, HashView};
 use holdfast_store::list::{Lent, List};

@@ -1,9 +1,8 @@
-//! `activedefrag`: when keys are moved together, and with how much of the core's time.
+//! `activedefrag`: decides when to defragment, and with what share of the command thread's time.
 //!
-//! Waste is what the kernel counts beyond `used_memory`. A run begins above the thresholds, and
-//! takes a share of the time that grows with the waste, as in Redis. When a run has gained nothing
-//! the waste is of a kind that cannot be moved, and the next one waits until there is more.
-//! Not known here: which keys lie badly (the store's `defrag.rs`).
+//! Waste is resident memory beyond `used_memory`. As in Redis, a run starts above the thresholds,
+//! and its share of time grows with the waste. If a run gains nothing, the waste cannot be moved,
+//! and the next run waits until there is more. The store's `defrag.rs` selects the keys.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};

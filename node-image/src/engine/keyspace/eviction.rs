@@ -1,15 +1,14 @@
-//! Making room: keys go when more is counted against `maxmemory` than it allows.
+//! Evicts keys when the counted memory exceeds `maxmemory`.
 //!
-//! Before each command of a client it is looked whether there is room. If not, first what was
-//! removed before is freed, then keys go one by one as the policy chooses them, until there is room
-//! or the time for one go is over; then it goes on in the next turn, and commands may run
-//! meanwhile. Each go frees at least what was added since the last one, so that writers cannot
-//! outrun it. Only when nothing is left that may go are commands that need memory refused.
+//! Memory is checked before each client command. If it is short, pending lazy frees are completed
+//! first. Then keys are evicted by policy until there is room or the time budget is spent. Eviction
+//! continues in the next turn, and commands may run meanwhile. Each cycle frees at least what was
+//! added since the last one, so writers cannot outrun it. Commands that need memory are refused
+//! only when nothing is left to evict.
 //!
-//! What went is an effect like any other: replicas, the file and migrations get a DEL for it
-//! before whatever the command does. A replica removes nothing by itself, unless it is told to;
-//! then its own log, which is its primary's, hears nothing of it. Not known here: how the memory is
-//! counted, and which key is the best to go.
+//! An eviction is an ordinary effect: replicas, the AOF and migrations get a DEL before the
+//! command's own effect. A replica evicts only if configured to, and does not log it, because its
+//! log mirrors the primary's.
 
 use std::time::Instant;
 

@@ -1,8 +1,7 @@
-//! What expired, told to replicas and to those who listen.
+//! Propagates expired keys and hash fields to replicas and subscribers.
 //!
-//! The store removes keys, and fields of hashes, whose time is over; here that becomes a DEL or an
-//! HDEL in the effect log. Replicas never remove them by themselves. Not known here: how the store
-//! finds them.
+//! The store removes them, and this module logs a DEL or an HDEL. Replicas never expire the
+//! primary's keys themselves.
 
 use holdfast_store::store::Expired;
 

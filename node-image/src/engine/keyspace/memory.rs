@@ -1,19 +1,19 @@
-//! What the memory of the node is used for, and how much of it counts against `maxmemory`.
+//! Memory accounting: what the node uses, and how much of it counts against `maxmemory`.
 //!
 //! ```text
-//!   used     everything below
-//!   counted  data, what is removed and not freed yet, clients, backlog, scripts, tables
-//!   not      replicas' output, bytes on their way to the file, old values that snapshots need,
-//!            the part of the log above the backlog's size, an incoming full sync, clients as far
-//!            as `maxmemory-clients` bounds them
+//!   used         everything below
+//!   counted      data, pending lazy frees, clients, backlog, scripts, tables
+//!   not counted  replica output, pending AOF bytes, old values retained for snapshots,
+//!                the log beyond the backlog size, an incoming full sync, and clients
+//!                as far as `maxmemory-clients` limits them
 //! ```
 //!
-//! Data is counted by the store as the allocator rounds it, buffers by what they hold. What is not
-//! counted would not shrink if keys went: replicas' output and the file's bytes would grow by each
-//! DEL, and what a snapshot still needs stays until the snapshot is over.
+//! The store counts data as the allocator rounds it, and buffers count what they hold. Memory is
+//! excluded if eviction would not reduce it: each DEL adds to replica output and AOF bytes, and a
+//! snapshot retains its values until it ends.
 //!
-//! The whole is added up for INFO and a few times a second; for each command only what changes by
-//! commands is looked at. Not known here: what happens when memory is short (`eviction.rs`).
+//! The total is computed for INFO and a few times a second. The check before each command reads
+//! only the parts that commands change.
 
 pub mod resident;
 

@@ -1,17 +1,18 @@
-//! Keyspace notifications: who listens to a channel hears what happens to keys.
+//! Keyspace notifications.
 //!
-//! A command that changed a key says so by `ctx.notify(EventClass::Set, "sadd", key)`, behind the
-//! change, with the event's name as Redis documents it. A command that may have taken the last
-//! element of a collection says `ctx.notify_if_gone(key)` behind that: it adds the `del` event
-//! when the key is no longer there. `expired` and `evicted` come from where keys expire and are
-//! evicted, `new` and `keymiss` from [`crate::commands`]' keyspace, so handlers do not tell them.
+//! After a change, a handler calls `ctx.notify(EventClass::Set, "sadd", key)` with the event name
+//! that Redis documents. If it may have removed the last element, it then calls
+//! `ctx.notify_if_gone(key)`, which adds a `del` event if the key is gone. Handlers do not emit
+//! `expired`, `evicted`, `new` or `keymiss`; expiry, eviction and keyspace access do.
 //!
+//! ```text
 //!   notify ──(class wanted?)──┬─ K ──> channel __keyspace@<db>__:<key>    message <event>
 //!                             └─ E ──> channel __keyevent@<db>__:<event>  message <key>
+//! ```
 //!
-//! Subscribers of this node alone are told: events cross neither the bus nor the replication
-//! stream; a replica tells its own subscribers when it runs the change. Without
-//! `notify-keyspace-events` it costs one comparison. Not known here: who has subscribed.
+//! Events reach only this node's subscribers, and cross neither the bus nor the replication stream.
+//! A replica notifies its own subscribers when it applies the change. Without
+//! `notify-keyspace-events` the cost is one comparison.
 
 use crate::engine::core::Core;
 

@@ -1,22 +1,22 @@
-//! What a primary tells its replicas about slots that are coming or going.
+//! What a primary tells its replicas about slots that are being imported or exported.
 //!
-//! Replicas get the keys of such slots like all others. A replica that takes over must know two
-//! things about them, so that the stream says them, by a word that changes nothing:
+//! Replicas get the keys of such slots like any others. A replica that takes over must know two
+//! more things, which the replication stream carries in a command that changes no data:
 //!
 //! ```text
-//!   REPLCONF GETACK           *                     say that you have heard it
-//!            HOLDFAST-STRAYS  "0 99"                these keys do not belong here: hide them, and
-//!                                                   delete them once you are a primary
-//!            HOLDFAST-LEAVING "node epoch 100 199"  that node may claim these slots, and you are
-//!                                                   bound by that as I am (docs/adr/0008)
+//!   REPLCONF GETACK           *                     acknowledge this
+//!            HOLDFAST-STRAYS  "0 99"                these keys do not belong here: hide them,
+//!                                                   and delete them when promoted
+//!            HOLDFAST-LEAVING "node epoch 100 199"  that node may claim these slots, and the
+//!                                                   promise binds replicas too (ADR 8)
 //! ```
 //!
-//! It is said when it changes, once a second, and to those who have just come. The source of a
-//! migration does not close its slots before each of its replicas has heard the second part
-//! ([`heard`]). All PSYNC clients get the same stream. Redis and Valkey stop reading the request at
-//! GETACK, so it comes first: they would report the other options as errors. Replicas of an older
-//! version pass over what they do not know.
-//! Not known here: why keys are strays, who may claim what.
+//! It is sent on every change, once a second, and to newly connected replicas. A source does not
+//! close its slots until every replica has acknowledged the second part ([`heard`]).
+//!
+//! All PSYNC clients get the same stream. Redis and Valkey stop parsing at GETACK, so it comes
+//! first; they would report the other options as errors. Older Holdfast replicas skip unknown
+//! options.
 
 use std::collections::BTreeMap;
 

@@ -1,23 +1,21 @@
-//! The core's part at the source: a cut of the moving slots, and every change since, in one stream.
+//! The source's side of a slot migration: a snapshot of the slots and all later writes, in one
+//! stream.
 //!
 //! ```text
 //!   a turn writes     k1 (not sent yet)      k2 (sent)        k3 (new)
-//!   the stream gets   old value of k1, then the turn's effects on k1, k2, k3 as they stand in
-//!                     the log, then some more keys of the cut that nobody has changed
+//!   the stream gets   the old value of k1, then the turn's effects on k1, k2 and k3 as logged,
+//!                     then some more unchanged keys of the snapshot
 //! ```
 //!
-//! A key's value of the cut always comes before what was done to it, so that the target can run the
-//! effects at once. Nothing gathers for the end: when the last key of the cut has been sent, what
-//! is on its way is all that is missing, however fast clients write. What a command only reads on
-//! its way to writing another key is sent before it, too.
+//! A key's snapshot value always precedes its effects, so the target can apply them at once.
+//! Nothing accumulates for the end: after the last snapshot key, only the bytes in flight are
+//! missing, however fast clients write. Keys that a write command only reads are also sent before
+//! it.
 //!
-//! **Nobody outruns the stream.** With a megabyte on its way the cut rests; with a few megabytes of
-//! changes whoever would write one of the slots waits, a moment each. Once only changes are left,
-//! they are allowed less and less, so that the last of them are few. A target that takes nothing at
-//! all makes nobody wait: the attempt ends.
-//!
-//! Not known here: sockets (`cluster_bus/migration/job.rs` has them), and who serves in the end
-//! (`handover`).
+//! **Writers cannot outrun the stream.** With 1 MB in flight the snapshot pauses. With a few
+//! megabytes of writes in flight, writers to the slots wait briefly. Once only writes remain, the
+//! allowance shrinks, so the final batch is small. A target that accepts nothing does not block
+//! writers: the attempt fails instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,27 +1,24 @@
-//! The core's part at the target: keys that are here and belong to somebody else until the claim.
+//! The target's side of a slot migration: holds keys that belong to the source until the claim.
 //!
 //! ```text
-//!   HOLDFAST TAKEIN source slots   the slots are emptied and marked durably; the stream may come
-//!   HOLDFAST FEED commands         some of the stream, run and logged like writes of this node
-//!   HOLDFAST TAKE epoch            all of it has come: this node claims the slots
-//!   HOLDFAST RESUME job            the stream goes on over this connection
-//!   (`cluster_bus/migration/stream.rs`) HOLDFAST ABANDON               it will not
+//!   HOLDFAST TAKEIN source slots   empty the slots and mark them durably; the stream may start
+//!   HOLDFAST FEED commands         a part of the stream, run and logged like local writes
+//!   HOLDFAST TAKE epoch            the stream is complete: claim the slots
+//!   HOLDFAST RESUME job            continue the stream on this connection
+//!   HOLDFAST ABANDON               the stream will not continue
 //! ```
 //!
-//! What comes lies in the keyspace itself, in the tables of its slots, and enters the effect log as
-//! it came: the replicas have it, the append-only file has it, a snapshot has it. So a replica that
-//! is promoted right after the claim lacks nothing. Until the claim counts these slots are hidden:
-//! clients are sent to the owner, and whoever counts or walks keys passes them by. They do not
-//! expire here either, since the source may yet prolong them.
+//! Imported keys go into the keyspace and the effect log, so replicas, the AOF and snapshots all
+//! have them. A replica promoted right after the claim lacks nothing. Until the claim takes effect
+//! the slots are hidden: clients are redirected to the owner, and counts and scans skip them. Their
+//! keys do not expire here, because the source may still extend them.
 //!
-//! A FEED is answered with GENTLY instead of OK while clients here would feel the full speed.
+//! FEED replies GENTLY instead of OK to throttle the source while local clients would be affected.
 //!
-//! An attempt outlives its connection by seconds. When it ends without a claim under way, what came
-//! is deleted in slices, and *strays* in nodes.conf remembers it across a death. Whoever asks what
-//! became of the slots asks the cluster value: once it has said that they are not taken, it refuses
-//! the claim of this attempt.
-//!
-//! Not known here: how the source decides (`handover` has both sides' rules).
+//! An attempt survives the loss of its connection for a few seconds. If it ends without a claim in
+//! progress, the imported keys are deleted in steps, and *strays* in nodes.conf records that across
+//! a crash. The cluster state machine answers queries for the outcome. Once it has said that the
+//! slots were not claimed, it refuses this attempt's claim.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,11 +1,8 @@
-//! MIGRATE: some keys to another node, while the core goes on.
+//! The network part of MIGRATE.
 //!
-//! The core packs and locks the keys; a thread of its own for each MIGRATE sends them and waits,
-//! so that a dead target holds up the one client that named it and nobody else. Commands that
-//! would write one of the keys wait as well, for as long as the timeout says. A connection is kept
-//! for ten seconds, since whoever moves ten keys is likely to move the next ten.
-//!
-//! Not known here: slots.
+//! The command thread serialises and locks the keys. A separate thread for each MIGRATE sends them,
+//! so a dead target blocks only the calling client, and writers of those keys, until the timeout. A
+//! connection is cached for 10 seconds, because more keys usually follow.
 
 use std::collections::HashMap;
 use std::sync::Arc;

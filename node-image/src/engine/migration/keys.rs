@@ -1,6 +1,4 @@
-//! The core's part of MIGRATE: keys are packed and locked, then deleted and unlocked.
-//!
-//! Not known here: sockets, and why keys move.
+//! The command thread's part of MIGRATE: serialises and locks keys, then deletes and unlocks them.
 
 use std::collections::{BTreeMap, HashSet};
 

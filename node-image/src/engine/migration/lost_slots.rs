@@ -1,15 +1,13 @@
-//! Keys of slots that this node lost: deleted in slices, with their effects.
+//! Deletes the keys of slots that this node lost, in steps, and propagates the deletions.
 //!
 //! ```text
-//!   slots lost ──> waiting set ── a slice a turn, a DEL for some keys ──> replicas, file
-//!                      └── a slot that comes back: the rest of it at once, before it is served
+//!   slots lost ──> pending set ── one step per turn, a DEL for some keys ──> replicas, AOF
+//!                      └── a slot that returns: its remaining keys at once, before it is served
 //! ```
 //!
-//! Nobody can reach these keys meanwhile, because commands on them are sent to the new owner. What
-//! would make them reachable again is a new routing, and that is looked at before it counts: keys
-//! that come with the slot must not be mixed with those that it had before.
-//! The DELs are work for the replicas, and keep to the rate of migrations.
-//! Not known here: why slots are lost.
+//! The keys are unreachable meanwhile, because commands are redirected to the new owner. Each new
+//! routing table is checked before it takes effect, so that keys arriving with a slot never mix
+//! with its old ones. The DELs load the replicas, so they obey the migration rate limit.
 
 use std::time::{Duration, Instant};
 

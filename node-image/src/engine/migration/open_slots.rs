@@ -1,7 +1,7 @@
 //! What `HOLDFAST STATE` reports of a key-by-key reshard: marks, and keys outside the owned slots.
 //!
-//! The core publishes marks and key counts together, so that both describe the same moment.
-//! Not known here: what the operator does about them (`docs/adr/0032`).
+//! Marks and key counts are published together, so that both describe the same moment. ADR 32
+//! describes how the operator repairs them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};

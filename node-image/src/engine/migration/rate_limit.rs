@@ -1,7 +1,4 @@
-//! `holdfast-migration-rate`: so many bytes a second, evenly.
-//!
-//! Time that was not used is not made up for: whoever sets a rate wants no bursts.
-//! Not known here: what the bytes are.
+//! Enforces `holdfast-migration-rate`. Unused time earns no credit, so there are no bursts.
 
 use crate::config::Name;
 use crate::engine::core::Core;

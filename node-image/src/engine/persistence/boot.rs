@@ -1,11 +1,9 @@
-//! Loading at start: from the append-only set, or from the snapshot file, in slices.
+//! Loads the AOF or the RDB file at startup, in steps.
 //!
-//! Between slices of a few milliseconds the event loop turns, so that the node answers `-LOADING`
-//! and its probes meanwhile. When all is read, the set is opened for appending, the bus thread
-//! hears
-//! what was found, and the node is ready. What cannot be read ends the node: serving without data
-//! that is on the disk is how replicas get wiped.
-//! Not known here: formats; what a lame node does.
+//! The event loop runs between steps of a few milliseconds, so the node answers probes and replies
+//! `-LOADING`. When loading ends, the AOF is opened for appending, the bus thread is told what was
+//! found, and the node becomes ready. An unreadable file is fatal, because a primary that served
+//! without its data would wipe its replicas.
 
 use std::collections::VecDeque;
 use std::fmt::Write;

@@ -1,14 +1,15 @@
-//! The `has-data` mark: a small durable file that says "this node has held data".
+//! The `has-data` marker: a small durable file which records that this node has held data.
 //!
-//! A node that owns slots and comes back without data must not serve. It
-//! can know that only from the mark, so the mark must be durable before the first write after
-//! being empty is acknowledged:
+//! A primary that restarts without its data must not serve its slots, because its replicas would
+//! copy the empty dataset. It asks a replica to take over instead. Only the marker distinguishes
+//! lost data from a shard that was really empty, so it must be durable before the first write to an
+//! empty node is acknowledged:
 //!
 //! ```text
 //!   unset --first effect--> pending (replies wait) --durable--> set --FLUSHALL, empty--> unset
 //! ```
 //!
-//! Outside a cluster there is no mark. Not known here: who concludes what from it.
+//! There is no marker outside cluster mode.
 
 use super::held_output::hold;
 use crate::base::effect_log::EntryKind;

@@ -1,6 +1,4 @@
-//! Disk faults on the core's side: the error that writers get, and what other threads are shown.
-//!
-//! Not known here: how failed operations are retried.
+//! Disk faults on the command thread: the error for writers, and the status for other threads.
 
 use super::rewrite::outgrown;
 use super::save;

@@ -1,9 +1,8 @@
-//! Output that waits for the disk: replies, pushes, and messages for the cluster bus.
+//! Output that waits for the disk: replies, push messages and messages for the cluster bus.
 //!
-//! A push can be made before its write enters the log: a keyspace event, an invalidation, a PUBLISH
-//! ahead of a SET in one script. So output does not name an offset of the log. It names the turn of
-//! the event loop that made it, and a turn is released once the log is safe up to where that turn
-//! ended:
+//! A push can be created before its write enters the log: a keyspace event, an invalidation, or a
+//! PUBLISH that precedes a SET in a script. So output is tagged with its event loop turn, not with
+//! a log offset. A turn is released once the log is safe up to the turn's end:
 //!
 //! ```text
 //!   turn       7        8 (reads)   9
@@ -11,9 +10,9 @@
 //! ```
 //!
 //! Safe means written under `appendfsync everysec` and `no`, and synced under `always`. While the
-//! disk refuses writes nothing becomes safe and write commands are refused, so reads do not wait.
-//! Nor do they once a disk has made no progress for seconds; writers and pushes then wait on.
-//! Not known here: sockets, and what the output says.
+//! disk rejects writes, nothing becomes safe and write commands are refused, so reads do not wait.
+//! Reads also stop waiting once the disk has made no progress for a few seconds; writes and pushes
+//! continue to wait.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;

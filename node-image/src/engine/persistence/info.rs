@@ -1,6 +1,4 @@
-//! INFO's section "persistence".
-//!
-//! Not known here: what the numbers lead to.
+//! The `persistence` section of INFO.
 
 use std::fmt::Write;
 

@@ -1,6 +1,4 @@
-//! DEBUG LOADAOF: the data is replaced by what the append-only file holds.
-//!
-//! Not known here: how files are read.
+//! DEBUG LOADAOF: replaces the dataset with the contents of the append-only file.
 
 use std::time::Duration;
 

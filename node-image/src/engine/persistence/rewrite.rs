@@ -1,22 +1,20 @@
-//! Rewrites of the append-only file: when one begins, and what its end means.
+//! Starts AOF rewrites and handles their completion.
 //!
-//! A file that is switched on, or whose data a full synchronisation has replaced, begins with a
-//! rewrite. Until that first base is complete a start finds the set from before, or none:
+//! A rewrite also creates the first base file after the AOF is enabled, or after a full sync has
+//! replaced the data. Until that base is complete, a restart finds the previous files or none:
 //!
 //! ```text
-//!   switched on ──> first base ──> whole ──full sync, file deleted──> first base ──> whole
-//!   no promise yet                 promise                            owed
+//!   enabled ──> first base ──> complete ──full sync, file deleted──> first base ──> complete
+//!   no guarantee yet           durable                               guarantee owed
 //! ```
 //!
-//! While a whole file is owed, a primary under `appendfsync always` lets writers wait: what it
-//! acknowledged now would be gone after a crash, however often its increment is synced. To refuse
-//! them would make errors of a moment, since mostly the base is written soon. When it cannot be
-//! written (the disk is full), writes are refused under every policy, and it is tried again, at
-//! first soon. Who switches the file on had no promise before: writes go on as they did, and
-//! INFO's `aof_rewrite_in_progress` and `aof_last_bgrewrite_status` say from when it holds.
+//! While the guarantee is owed, a primary under `appendfsync always` makes writers wait. What it
+//! acknowledged would be lost in a crash, however often the incremental file was synced. Refusing
+//! would cause needless errors, because the base is usually written soon. If it cannot be written
+//! (a full disk), writes are refused under every policy, and the rewrite is retried with backoff.
 //!
-//! Not known here: how the base is written ([`crate::engine::persistence::snapshot`]), and where
-//! ([`crate::disk::aof_files`]).
+//! Enabling the AOF does not block writes, because there was no guarantee before.
+//! `aof_rewrite_in_progress` and `aof_last_bgrewrite_status` in INFO show when it starts to hold.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,7 @@
-//! The snapshot file: SAVE, BGSAVE and the save points.
+//! RDB snapshots: SAVE, BGSAVE and the `save` schedule.
 //!
-//! A snapshot is written beside the file under a temporary name, synced, and renamed when it is
-//! whole. SAVE does all of it at once, as its users want; BGSAVE takes a cut and goes on.
-//! Not known here: the format.
+//! A snapshot is written to a temporary file, synced and renamed. SAVE blocks until it is done;
+//! BGSAVE takes a point-in-time snapshot and continues to serve.
 
 use std::fmt::Write;
 use std::fs::File;

@@ -1,9 +1,8 @@
-//! Snapshots on the core's side: a cut, walked in slices, handed to an encoder.
+//! The command thread's part of a snapshot: walks the keyspace in steps and feeds an encoder.
 //!
-//! Snapshots get a share of a busy core's time (`engine/time_budget.rs`) and all of an idle one's,
-//! and only while their encoders have room: an encoder answers each batch, and a stream whose
-//! receivers are slow answers late. The encoder's answer is what wakes the core for the next slice.
-//! Not known here: the format, and what becomes of the bytes.
+//! Snapshots get a share of a busy thread's time (`time_budget.rs`) and all of an idle one's, but
+//! only while their encoders have room. An encoder acknowledges each batch, late if its receivers
+//! are slow, and that wakes the command thread for the next step.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -1,9 +1,8 @@
-//! What a replica tells its primary: how far it is, and how much of that is durable.
+//! A replica's acknowledgements: its offset, and how much of it is durable.
 //!
-//! REPLCONF ACK goes out once a second and when the primary asks (GETACK), which it does for
-//! clients that wait. Who waits for durable writes (WAITAOF) would wait up to a second more, did
-//! this node not speak again once its file is as far as it was asked about.
-//! Not known here: the link.
+//! REPLCONF ACK is sent once a second and on GETACK, which the primary sends for waiting clients.
+//! It is sent again once the AOF is durable up to the requested offset. Otherwise WAITAOF would
+//! wait up to a second longer.
 
 use holdfast_wire::resp::request::encode;
 

@@ -1,6 +1,4 @@
-//! The stream of a primary, request by request.
-//!
-//! Not known here: the link that brings it.
+//! Applies the primary's stream, request by request.
 
 use super::link::READ_BYTES;
 use crate::engine::core::Core;

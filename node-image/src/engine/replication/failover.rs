@@ -1,15 +1,14 @@
-//! FAILOVER: a primary outside of a cluster gives its place to a replica without losing a write.
+//! FAILOVER: outside cluster mode, a primary swaps roles with a replica without losing a write.
 //!
 //! ```text
-//!   FAILOVER ─> writes wait ─> a replica has everything ─> this node follows it: PSYNC FAILOVER
+//!   FAILOVER ─> writes pause ─> a replica has caught up ─> this node follows it: PSYNC FAILOVER
 //!                   │                  ^                        │             │
-//!                   │ time over        │ FORCE            +CONTINUE:     any other answer:
-//!                   └─> called off ────┘ time over        it is the      this node stays what
-//!                                                         primary now    it was, writes go on
+//!                   │ timeout          │ timeout          +CONTINUE:     any other reply:
+//!                   ├──────────────────┘ with FORCE       it is now      this node remains the
+//!                   └─> aborted                           the primary    primary, writes resume
 //! ```
 //!
-//! Writes wait all the time, so that at no moment two nodes take them. Not known here: elections,
-//! which a cluster has (CLUSTER FAILOVER); and links, which ask the target in [`super::handshake`].
+//! Writes are paused throughout, so two nodes never accept them at once.
 
 use super::{PrimaryAddress, become_primary, feed, follow, link, wait};
 use crate::engine::core::Core;

@@ -1,4 +1,4 @@
-//! Serving replicas: who they are, partial syncs, the stream.
+//! Serves replicas: their state, partial resynchronization, and the stream.
 //!
 //! ```text
 //!   PSYNC ──(bytes still kept)──> Online
@@ -6,9 +6,8 @@
 //!     └──> Waiting ── full sync, see sync.rs ──> Online
 //! ```
 //!
-//! At the end of each turn every replica that is online gets what the turn wrote; its output
-//! queue is bounded, and who falls behind is cut off and comes back to ask.
-//! Not known here: sockets (output queues do that), snapshots.
+//! At the end of each turn every online replica gets the turn's writes. Its output queue is
+//! bounded; a replica that falls too far behind is disconnected and has to resynchronize.
 
 use holdfast_wire::id::NodeId;
 

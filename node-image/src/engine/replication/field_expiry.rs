@@ -1,13 +1,12 @@
-//! Replicas that do not know of hash fields that expire: Redis 7, and Valkey before version 9.
+//! Rejects replicas without hash field expiry (Redis 7, Valkey before 9) while such fields exist.
 //!
-//! They would refuse a snapshot with such fields, and pass over what the stream says of them, so
-//! that they lack writes and nobody knows. So they are no replicas while there are any:
+//! They would refuse a snapshot with such fields and skip the related commands, and so lose writes
+//! unnoticed.
 //!
 //! ```text
-//!   online ── the first such field ──> cut off ── comes back ──> an error that says why
-//!                                        └── there are none any more ──> full sync
+//!   online ── first such field ──> disconnected ── reconnects ──> an error with the reason
+//!                                        └── no such fields remain ──> full sync
 //! ```
-//! Not known here: what the fields are.
 
 use super::feed::{Replica, Stage, name, push};
 use crate::engine::clients::ClientId;

@@ -1,14 +1,14 @@
-//! Replicas that lack more of the log than memory keeps get it from the append-only file.
+//! Serves a partial resynchronization from the AOF when the in-memory backlog is too short.
 //!
 //! ```text
-//!   file    ─ piece ─ piece ─ ... ─ end of the file
-//!                                        └──> memory still has what follows: online
-//!                                        └──> or what is written from now on is gathered,
-//!                                             until the file is read up to there: online
+//!   file    ─ chunk ─ chunk ─ ... ─ end of the file
+//!                                        └──> the backlog has the rest: online
+//!                                        └──> or new writes are buffered until the file has
+//!                                             been read up to that point: online
 //! ```
 //!
-//! A piece is asked for when the replica has read the one before: whoever is slow takes no memory.
-//! Only where the file does not go back far enough everything is sent anew. Not known here: files.
+//! A chunk is read only once the replica has consumed the previous one, so a slow replica uses no
+//! memory. A full sync is needed only if the file does not reach back far enough.
 
 use super::feed::{Stage, push};
 use super::resume::stream_end;

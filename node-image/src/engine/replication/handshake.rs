@@ -1,7 +1,4 @@
-//! What a replica and its primary say before the stream: PING, AUTH, REPLCONF, PSYNC.
-//!
-//! Each request is sent when the one before it was answered. Not known here: the socket, and what
-//! comes after the answer to PSYNC.
+//! A replica's handshake: PING, AUTH, REPLCONF, PSYNC. Each request waits for the previous reply.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

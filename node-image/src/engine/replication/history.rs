@@ -1,8 +1,7 @@
-//! Which stream a node's data is part of: the replication ids of PSYNC2.
+//! The replication ids of PSYNC2, which identify the history of a node's data.
 //!
-//! A stream has an id and an offset that counts its bytes. A promoted replica begins a stream of
-//! its own with a new id, and remembers that up to the offset of its promotion its data is also
-//! part of the old one:
+//! A stream has an id and a byte offset. A promoted replica starts a stream with a new id, and
+//! remembers that its data also belongs to the old stream up to the offset of the promotion:
 //!
 //! ```text
 //!   old id  ───────────────┬── what the old primary wrote after it lost us
@@ -10,9 +9,8 @@
 //!   new id                 └──────────────── ours
 //! ```
 //!
-//! Who asks to go on with the old id from an offset up to the fork may; who is ahead has data that
-//! never was ours, and must take everything anew. Not known here: whether the bytes asked for are
-//! still kept.
+//! A replica may continue with the old id from any offset up to the fork. One that is beyond it has
+//! writes that this node never had, and needs a full sync.
 
 use std::fmt;
 

@@ -1,6 +1,4 @@
-//! INFO's section "replication".
-//!
-//! Not known here: the rest of INFO.
+//! The `replication` section of INFO.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! Following a primary: connect, greet, ask, take a full sync in, apply the stream.
+//! A replica's link to its primary: connect, handshake, full sync, then the stream.
 //!
 //! ```text
 //!   Resting ─> Connecting ─> Greeting (PING, AUTH, REPLCONF...) ─> Asking (PSYNC)
@@ -7,10 +7,9 @@
 //!      └──────────────── any error, silence, the other side closes
 //! ```
 //!
-//! Each attempt asks for the stream behind this node's own offset, so a short break costs only
-//! what was missed. When a link breaks inside a transaction, its first commands stay queued with
-//! the client that stands for the primary: the stream goes on behind them. Not known here: what a
-//! replica of ours is; which primary is right.
+//! Each attempt requests the stream from this node's offset, so a short outage costs only the
+//! missed writes. If the link breaks inside a transaction, the commands received so far stay queued
+//! in the primary's client, and the stream resumes after them.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};

@@ -1,8 +1,8 @@
-//! Keys that clients wrote on a replica (`replica-read-only no`).
+//! Expires keys that clients wrote directly to a replica (`replica-read-only no`).
 //!
-//! A replica leaves it to its primary to say when a key's time is over; of what was written here
-//! the primary knows nothing, and it would stay for ever. Such keys are remembered while they have
-//! an expiry, and go when it is over. Not known here: how they are written.
+//! A replica normally waits for its primary's DEL, but the primary does not know these keys, so
+//! they would never expire. They are tracked while they have an expiry, and are removed when it
+//! passes.
 
 use std::collections::BTreeSet;
 

@@ -1,12 +1,11 @@
-//! Takes a full sync in: a snapshot from the link into a store of its own.
+//! Loads a full sync from the link into a separate store.
 //!
 //! ```text
 //!   $EOF:<40 bytes>\r\n snapshot <the same 40 bytes>      or      $<length>\r\n snapshot
 //! ```
 //!
-//! The node's data stays as it is until the snapshot is complete and its checksum right; then the
-//! stores are exchanged (unless both do not fit, see `memory_limit.rs`).
-//! Not known here: sockets, and what follows the snapshot.
+//! The node's data is unchanged until the snapshot is complete and its checksum is verified. Then
+//! the stores are swapped. If both do not fit in memory, see `memory_limit.rs`.
 
 pub(crate) mod memory_limit;
 

@@ -1,18 +1,17 @@
-//! Which stream a node that comes back is part of.
+//! Restores the replication id and offset after a restart.
 //!
-//! The files say where the effect log ended whose data they hold. A replica asks its primary to go
-//! on from there. A primary goes on under its id only when its log was closed in an orderly way:
-//! after any other end replicas may have more of the log than the file, and what is written next
-//! stands where they have something else. So it takes a new id, and the old one stays true up to
-//! the recovered offset.
+//! The data files record the offset at which their effect log ended. A replica asks its primary to
+//! continue from there. A primary keeps its id only after a clean shutdown. After a crash, replicas
+//! may have more of the log than the file, and new writes would conflict with it. So the primary
+//! takes a new id, and the old one stays valid up to the recovered offset.
 //!
 //! ```text
 //!   old id   ─────────── recovered ┄┄┄ what a replica may have; it is not continued
 //!   new id                   └──────── ours
 //! ```
 //!
-//! Whether a node follows somebody is known only after its data was read. Until it has written
-//! something of its own, it can still ask under the old id. Not known here: files.
+//! The node's role is known only after loading. Until it has written anything itself, it can still
+//! request a partial resynchronization with the old id.
 
 use super::history::History;
 use super::{feed, fresh_id};

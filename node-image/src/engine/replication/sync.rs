@@ -1,15 +1,16 @@
-//! Full syncs: replicas that wait, the snapshot they share, and what is written meanwhile.
+//! Full syncs on the primary: waiting replicas, their shared snapshot, and concurrent writes.
 //!
 //! ```text
-//!   Waiting ──cut──> Snapshot ──complete──> Loading ──ACK──> Loaded ──all that gathered──> Online
+//!   Waiting ──start──> Snapshot ──complete──> Loading ──ACK──> Loaded ──buffer sent──> Online
 //! ```
 //!
-//! Replicas that wait when a cut is taken share one snapshot (a [`Group`]). What is written after
-//! the cut gathers with the group until its replicas have loaded the snapshot; the first ACK says
-//! so. The stream must not follow the snapshot at once, since a stock replica looks for the end
-//! mark at the end of what it has read. What gathers lies in a spool, mostly on disk: its part in
-//! memory is bounded by the replicas' output limit, and all of it by the size of the data.
-//! Not known here: sockets (output queues do that), the snapshot's format.
+//! Replicas that are waiting when a snapshot starts share it (a [`Group`]). Later writes are
+//! buffered until the replicas have loaded the snapshot, which their first ACK confirms. The stream
+//! must not follow the snapshot directly, because Redis looks for the EOF mark at the end of a
+//! read.
+//!
+//! The buffer is a spool, mostly on disk. Its memory is limited by the replicas' output limit, and
+//! its total size by the size of the dataset.
 
 use std::io;
 use std::sync::Arc;

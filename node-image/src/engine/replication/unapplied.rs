@@ -1,7 +1,7 @@
-//! What a replica has received and not yet applied when it takes its primary's place.
+//! Applies the received but unapplied part of the stream before a replica is promoted.
 //!
-//! Clients have heard that it was written, and nobody else may have it. So it is applied first,
-//! whatever held it back: a script, a pause, a slow disk. Not known here: why this node takes over.
+//! Those writes were acknowledged to clients, and no other node may have them. So they are applied
+//! first, whatever delayed them: a script, a pause or a slow disk.
 
 use std::time::Duration;
 

@@ -1,6 +1,4 @@
-//! WAIT and WAITAOF: clients that wait until what they wrote has arrived, or is durable, elsewhere.
-//!
-//! Not known here: the stream; acknowledgements are counted by [`super::feed`].
+//! Tracks clients in WAIT and WAITAOF until their writes are replicated or durable.
 
 use holdfast_wire::resp::ReplyBuf;
 

@@ -1,17 +1,15 @@
-//! Libraries of functions: what FUNCTION LOAD brought, by name, and which function is whose.
+//! Function libraries (FUNCTION LOAD), and the index of their functions.
 //!
 //! ```text
-//!   source --first line--> name     --Lua--> functions     --all fits--> kept
+//!   source --first line--> name     --Lua--> functions     --no conflicts--> stored
 //! ```
 //!
-//! Libraries are data like keys: their sources stand in snapshots and in the effect log, their
-//! code is made anew from the source wherever it is read. They live in a Lua state of their own, so
-//! that SCRIPT FLUSH leaves them alone.
+//! Libraries are data, like keys. Their sources are in snapshots and in the effect log, and are
+//! compiled wherever they are read. They have their own Lua state, so SCRIPT FLUSH does not affect
+//! them.
 //!
-//! **All or nothing.** New libraries are run first, beside those that are there, and take their
-//! place only when every one of them has come to functions whose names are free. Whatever fails
-//! leaves everything as it was.
-//! Not known here: commands, files, and what a running function may do.
+//! **Loading is atomic.** New libraries first run next to the existing ones, and are installed only
+//! if all of them register functions whose names are free. A failure changes nothing.
 
 pub(crate) mod header;
 

@@ -1,8 +1,8 @@
-//! The scripts that ran last, ready to be called.
+//! A small cache of the most recently run scripts.
 //!
-//! Clients send the same few scripts again and again: those are found by their text, for which no
-//! digest is computed, and Lua is not asked for their functions. What is here is always among the
-//! scripts that are known, for it is far fewer than EVAL may bring. Not known here: Lua.
+//! Clients send the same few scripts repeatedly. These are found by their text, without computing a
+//! digest or looking up the Lua function. They are always in the main script cache too, because
+//! that holds far more.
 
 use std::rc::Rc;
 

@@ -1,9 +1,7 @@
-//! One run of a script: what it is allowed, the functions that reach the core while it runs, and
-//! its result.
+//! One run of a script: its permissions, its calls into the node, and its result.
 //!
-//! The Lua state knows nothing of the core. For the time of a run, and no longer, its functions
-//! find the session, which borrows the request's [`Ctx`] (see [`crate::lua::host`]). Not known
-//! here: what commands do.
+//! The Lua state has no access to the data. For the duration of a run its functions reach this
+//! session, which borrows the request's [`Ctx`] (see `lua/host.rs`).
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::rc::Rc;

@@ -1,7 +1,6 @@
-//! The logs of large requests and of large replies: the last of each, with their arguments cut
-//! short. The slow log is in [`crate::engine::stats::latency`]; COMMANDLOG shows all three.
+//! The logs of large requests and large replies, with truncated arguments.
 //!
-//! Not known here: why they are large.
+//! COMMANDLOG shows these two and the slow log (`latency.rs`).
 
 use std::collections::VecDeque;
 

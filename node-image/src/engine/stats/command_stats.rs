@@ -1,6 +1,4 @@
-//! What was seen of commands and errors: INFO's commandstats, latencystats and errorstats.
-//!
-//! Not known here: what the commands did.
+//! The statistics behind INFO's `commandstats`, `latencystats` and `errorstats`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

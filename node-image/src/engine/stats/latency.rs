@@ -1,7 +1,4 @@
-//! What takes long: the slow log (the last commands that took long, with their arguments cut
-//! short), the events of LATENCY, and the time that turns of the core take.
-//!
-//! Not known here: why they took long.
+//! The slow log, LATENCY events, and the duration of event loop turns.
 
 pub mod events;
 pub mod histogram;

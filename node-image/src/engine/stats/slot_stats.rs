@@ -1,9 +1,8 @@
-//! What each slot costs: time of the core, bytes of requests and of replies.
+//! Per-slot statistics: CPU time, request bytes and reply bytes.
 //!
-//! Counted only while `cluster-slot-stats-enabled` says so; until then it costs one comparison a
-//! command. A transaction is one unit: its time and its reply count once, the requests in it each.
-//! Bytes that go to replicas are not counted, nor the time in which keys of a slot expire. Not
-//! known here: who owns a slot, and how many keys it has.
+//! They are collected only with `cluster-slot-stats-enabled`; otherwise the cost is one comparison
+//! per command. A transaction's time and reply count once, and each of its requests counts.
+//! Replication traffic and the time spent on expiry are not counted.
 
 use holdfast_wire::slot::{SLOTS, Slot};
 

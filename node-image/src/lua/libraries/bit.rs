@@ -1,6 +1,4 @@
-//! `bit`: operations on 32 bits, as LuaJIT's library has them.
-//!
-//! A number is taken modulo 2^32 and given back as a signed one.
+//! `bit`: 32-bit operations, as in LuaJIT. Arguments are taken modulo 2^32, and results are signed.
 
 use mlua::{Lua, MultiValue, Table};
 

@@ -1,7 +1,7 @@
-//! `cjson`: JSON texts from Lua values, and the options of both directions.
+//! `cjson`: encodes Lua values as JSON, and holds the options. `json_read.rs` decodes.
 //!
-//! A table whose keys are all positive whole numbers is an array, any other (and an empty one) an
-//! object; an array with too many holes is refused. Reading is in `json_read.rs`.
+//! A non-empty table whose keys are all positive integers is an array, and any other is an object.
+//! An excessively sparse array is an error.
 
 use std::cell::RefCell;
 use std::rc::Rc;

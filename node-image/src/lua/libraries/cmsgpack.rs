@@ -1,7 +1,7 @@
-//! `cmsgpack`: MessagePack from Lua values. Reading is in `msgpack_read.rs`.
+//! `cmsgpack`: encodes Lua values as MessagePack. `msgpack_read.rs` decodes.
 //!
-//! A table with the keys 1 to n is an array, any other a map; tables below a depth of 16 are
-//! written as nil. Numbers without a fraction are integers.
+//! A table with the keys 1 to n is an array, and any other is a map. Tables nested more than 16
+//! deep are encoded as nil. Numbers without a fraction are encoded as integers.
 
 use mlua::{Lua, MultiValue, Table, Value};
 

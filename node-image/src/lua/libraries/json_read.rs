@@ -1,7 +1,6 @@
-//! Reading JSON texts into Lua values.
+//! Decodes JSON into Lua values.
 //!
-//! Errors name what was expected, the kind of token that was found, and its place from 1. Not
-//! known here: options, but for the two that are arguments.
+//! An error names the expected token, the one found, and its 1-based position.
 
 use mlua::{Lua, Value};
 

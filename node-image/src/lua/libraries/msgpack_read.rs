@@ -1,6 +1,4 @@
-//! Reading MessagePack into Lua values.
-//!
-//! Lengths that the input claims allocate nothing: what is not there ends the reading.
+//! Decodes MessagePack into Lua values. Nothing is allocated based on a declared length.
 
 use mlua::{Lua, MultiValue, Value};
 

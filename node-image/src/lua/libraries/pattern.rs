@@ -1,17 +1,14 @@
-//! Lua's patterns, matched with a bound on depth and a look at the clock.
+//! Lua pattern matching with a depth limit and time checks.
 //!
 //! ```text
 //!   item:     .  a  %a %A  [a-z%d] [^x]     with  *  +  -  ?  behind it
 //!   between:  %b()  %f[set]  %1  ( )  ()    at the ends:  ^  $
 //! ```
 //!
-//! A pattern such as `a?a?a?...aaa` takes steps without end, and each item that may match in more
-//! than one way goes one level down. Lua's own matcher counts neither, so that one line of a
-//! script could stop the node or end it for want of stack. This one gives up below [`DEPTH_MAX`],
-//! and calls [`Clock::tick`] every so many steps. Rules and texts of errors are those of Lua 5.1:
-//! a pattern ends at its first zero byte.
-//!
-//! Not known here: Lua's values.
+//! A pattern such as `a?a?a?...aaa` takes exponential time, and each ambiguous item adds a level of
+//! recursion. Lua's own matcher limits neither, so one line of a script could hang the node or
+//! overflow its stack. This one fails beyond [`DEPTH_MAX`], and calls [`Clock::tick`] periodically.
+//! Rules and error texts are those of Lua 5.1: a pattern ends at its first zero byte.
 
 /// How deep one match may go.
 const DEPTH_MAX: usize = 200;

@@ -1,8 +1,10 @@
-//! `struct`: numbers and strings packed as C lays them out.
+//! `struct`: packs numbers and strings in C layout.
 //!
+//! ```text
 //!   < > byte order, !n alignment, b B h H l L T i<n> I<n> integers, f d floats, x a zero byte,
-//!   s a string with a zero at its end, c<n> so many bytes, c0 as many as there are (packing) or
-//!   as the number before says (unpacking)
+//!   s a zero-terminated string, c<n> n bytes, c0 the whole string (packing) or as many bytes
+//!   as the previous number says (unpacking)
+//! ```
 
 use mlua::{Lua, MultiValue, Table, Value};
 

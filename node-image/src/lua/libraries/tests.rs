@@ -1,4 +1,4 @@
-//! The libraries of scripts against input that is deep, large, or none of theirs.
+//! Tests of the script libraries with deep, large and invalid input.
 
 use mlua::{Lua, Value};
 

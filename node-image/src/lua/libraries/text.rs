@@ -1,7 +1,7 @@
-//! Those functions of Lua's `string` that can take long although little is said: find, match, gsub,
-//! rep, and the step of gmatch. They stand in the place of Lua's own.
+//! Replacements for the `string` functions that can run long on short input: find, match, gsub, rep
+//! and gmatch.
 //!
-//! Results, errors and their texts are those of Lua 5.1. The matching itself is in `pattern.rs`.
+//! Results and errors match Lua 5.1. `pattern.rs` does the matching.
 
 use std::ops::Range;
 

@@ -1,13 +1,12 @@
-//! How much of the stream is on its way, and who waits for that.
+//! Flow control of a migration stream: the bytes in flight, and when writers must wait.
 //!
-//! The core adds, the job's thread takes off what the target has taken. Writers of the moving slots
-//! wait while too many changes are on their way.
+//! The command thread adds bytes, and the job's thread subtracts those that the target has
+//! acknowledged. Writers to the migrating slots wait while too many writes are in flight.
 //!
-//! Changes cannot pass a large value, which may take seconds. Writers that waited for room would
-//! stand still all that time; so they *borrow*: half of each piece of the value that the target
-//! takes, to be paid back by half of the changes that it takes afterwards. They are slowed down to
-//! the pace of the stream, and further once much has gathered.
-//! Not known here: what is sent.
+//! Writes cannot overtake a large value, which may take seconds to send. So that writers do not
+//! stall for that long, they *borrow* half of each acknowledged chunk of the value. They repay it
+//! with half of the writes acknowledged afterwards. This slows them to the pace of the stream, and
+//! further when much has accumulated.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 

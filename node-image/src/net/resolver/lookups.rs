@@ -1,7 +1,7 @@
-//! Host names to addresses, off the command thread.
+//! Resolves host names off the command thread.
 //!
-//! The first question about a name starts a thread. The core asks again in later turns until the
-//! answer is there. Not known here: what the address is for.
+//! The first lookup of a name starts a thread. The caller polls in later turns until it has a
+//! result.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

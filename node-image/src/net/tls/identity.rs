@@ -2,7 +2,7 @@
 //!
 //! Peers are assumed to have this node's CAs and settings. A node without TLS peers is held only
 //! to what every client requires: its CA file may be for client certificates alone, and OpenSSL
-//! accepts certificates that rustls does not. Not known here: what is done about a defect.
+//! accepts certificates that rustls does not.
 
 use std::path::Path;
 use std::sync::Arc;

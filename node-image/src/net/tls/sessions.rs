@@ -1,11 +1,9 @@
-//! TLS sessions that clients may resume: a reconnect then costs no signature and no certificate.
+//! The TLS session cache, which lets a client reconnect without a signature or a certificate.
 //!
-//! As many are kept as `tls-session-cache-size` says, and each for `tls-session-cache-timeout`
-//! seconds; the oldest goes first. They live as long as the contexts that they belong to: an
-//! authority that is not trusted any more has no sessions left, and one that began without a
-//! certificate never gets onto the bus, which has contexts of its own.
-//!
-//! Not known here: what is in a session.
+//! It holds up to `tls-session-cache-size` sessions for `tls-session-cache-timeout` seconds, and
+//! evicts the oldest first. Sessions belong to a TLS context. So none survives the removal of a CA,
+//! and a session without a client certificate cannot be resumed on the bus, which has its own
+//! contexts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

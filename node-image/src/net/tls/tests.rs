@@ -1,4 +1,4 @@
-//! Promises about whom a node trusts, over handshakes in memory.
+//! Tests of which peers a node trusts, with in-memory handshakes.
 
 use std::net::{TcpListener, TcpStream};
 

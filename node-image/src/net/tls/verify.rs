@@ -1,12 +1,9 @@
-//! Is the node at the other end one of ours?
+//! Verifies the certificate of another node.
 //!
-//! The chain must end at one of our authorities and the dates must hold, always. The name in the
-//! certificate is compared with the host name that the other node has announced. A connection to
-//! an address alone has no name to compare: pods get new addresses, and a certificate that named
-//! them would be wrong within the day. `tls-peer-name-check no` leaves the name out altogether,
-//! for certificates that carry a common name only.
-//!
-//! Not known here: who is connected to.
+//! The chain must end at a trusted CA and be within its validity dates. The certificate's name is
+//! compared with the host name that the peer announced. A connection to a bare IP address has no
+//! name check, because pod addresses change too often to be in a certificate.
+//! `tls-peer-name-check no` disables the name check, for certificates with only a common name.
 
 use std::sync::Arc;
 

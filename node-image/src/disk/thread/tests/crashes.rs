@@ -1,9 +1,9 @@
-//! The disk's simulator: the real disk thread, set and loader live one life after the other over
-//! the same files, and each life ends in a crash (docs/development/simulator.md).
+//! The disk simulator: the real disk thread, file set and loader run repeatedly on the same files,
+//! and each run ends in a crash (`docs/development/simulator.md`).
 //!
-//! D1: a start needs no help, and finds every write that was called synced (after a kill of the
-//! process: written), of the others a beginning,
-//! and nothing that an earlier start had cut off.
+//! It checks D1. A restart needs no repair, and finds every write that was reported as synced (or
+//! as written, if only the process was killed). It finds a prefix of the other writes, and nothing
+//! that an earlier restart truncated.
 
 use std::fs;
 

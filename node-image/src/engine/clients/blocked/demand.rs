@@ -1,4 +1,4 @@
-//! What a blocked command needs of a key, read from its request.
+//! What a blocked command needs from a key, derived from its request.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! Whom a write serves, and how many commands it runs for that.
+//! Which blocked clients a write serves, and how many commands that runs.
 
 use std::net::TcpStream;
 

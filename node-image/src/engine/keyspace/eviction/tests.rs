@@ -1,4 +1,4 @@
-//! Making room on a core without sockets.
+//! Tests of eviction, without sockets.
 
 use holdfast_store::CutFilter;
 

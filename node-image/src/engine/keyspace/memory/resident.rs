@@ -15,7 +15,6 @@
 //! The last two rows apply only where a memory limit is known. The reduction depends on nothing but
 //! the latest sample, so it does not accumulate when evicting keys frees no page. Large client
 //! buffers are left out of it: evicting keys would not shrink them.
-//! Not known here: which keys are evicted.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What leaves when, on a core whose disk thread is played by the test.
+//! When held output is released, with the test in the role of the disk thread.
 
 use std::net::TcpStream;
 use std::sync::mpsc::Receiver;

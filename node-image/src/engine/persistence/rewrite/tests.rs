@@ -1,4 +1,4 @@
-//! What a node promises while its file has no base, on a core without a disk.
+//! The durability guarantee while the AOF has no base file, tested without a disk.
 
 use std::sync::mpsc::Receiver;
 

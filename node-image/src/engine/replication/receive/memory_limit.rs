@@ -5,8 +5,6 @@
 //! restart would load them from disk and be killed again. The files on disk keep the old copy.
 //! Until a sync completes, the node reports that it has no copy and refuses reads, saves and
 //! rewrites.
-//!
-//! Not known here: how the resident set is measured.
 
 use crate::config::Name;
 use crate::engine::core::Core;

@@ -1,7 +1,6 @@
-//! The first line of a library: `#!lua name=mylib`.
+//! Parses the first line of a library: `#!lua name=mylib`.
 //!
-//! It is split like a line of the configuration file, so a name may stand in quotes. Not known
-//! here: what follows it.
+//! It is split like a configuration line, so a name may be quoted.
 
 use holdfast_wire::resp::request::split_words;
 

@@ -1,4 +1,4 @@
-//! Promises of the libraries.
+//! Tests of function libraries.
 
 use super::*;
 

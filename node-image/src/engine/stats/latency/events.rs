@@ -1,8 +1,7 @@
-//! What has taken long: the events of LATENCY.
+//! The latency monitor's events.
 //!
-//! An event is kept when it took at least `latency-monitor-threshold` milliseconds: the last 160
-//! of its kind, of each second the longest. Without a threshold nothing is kept.
-//! Not known here: who shows them.
+//! An event is recorded if it took at least `latency-monitor-threshold` milliseconds. Each kind
+//! keeps its last 160 samples, the longest of each second. Without a threshold nothing is recorded.
 
 use std::collections::VecDeque;
 use std::time::Duration;

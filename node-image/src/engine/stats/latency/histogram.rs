@@ -1,6 +1,4 @@
-//! How long the calls of one command took, as a distribution.
-//!
-//! Between a nanosecond and a minute, with two digits. Not known here: which command.
+//! The latency histogram of one command: from 1 ns to 1 minute, with two significant digits.
 
 use hdrhistogram::Histogram as Counts;
 

@@ -1,4 +1,4 @@
-//! Which renewals a node takes over, and what it reports about the others.
+//! Which renewed certificates a node applies, and what it reports about the others.
 
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
