@@ -19,7 +19,7 @@ pub mod watch;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use holdfast_cluster::Door;
+use holdfast_cluster::ClientListener;
 use holdfast_wire::resp::Protocol;
 use holdfast_wire::resp::request::Parser;
 
@@ -307,8 +307,8 @@ impl Client {
     }
 
     /// Where it came in.
-    pub fn door(&self) -> Door {
-        Door { secured: self.is_secured(), external: self.is_external }
+    pub fn door(&self) -> ClientListener {
+        ClientListener { secured: self.is_secured(), external: self.is_external }
     }
 
     /// True while requests that have arrived must wait.

@@ -35,7 +35,7 @@ pub mod sync;
 pub mod unapplied;
 pub mod wait;
 
-use holdfast_cluster::{DataCopy, Held, ReplicationFacts, RoleChange};
+use holdfast_cluster::{DataCopy, ReplicationFacts, RoleChange, SyncRecord};
 use holdfast_wire::slot::Slot;
 use mio::Token;
 
@@ -86,7 +86,7 @@ pub struct Replication {
     pinged_ms: i64,
     /// What the data is a copy of. It belongs to the data, not to the link by which it came: a
     /// primary that moves, or is replaced, takes nothing of it away.
-    pub(crate) held: Held,
+    pub(crate) held: SyncRecord,
     /// The names of the log before this life of the process began one of its own.
     before_restart: Option<History>,
     /// Whom this node follows is known, or that it follows nobody.
@@ -115,7 +115,7 @@ impl Replication {
             reported_ms: 0,
             reported: Fingerprint::default(),
             pinged_ms: 0,
-            held: Held::default(),
+            held: SyncRecord::default(),
             before_restart: None,
             is_role_known: false,
             backlog_used_ms: None,

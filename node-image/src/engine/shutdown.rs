@@ -16,7 +16,7 @@
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
-use holdfast_cluster::HandOver;
+use holdfast_cluster::SwitchoverResult;
 use holdfast_wire::state::BootState;
 
 use crate::config::Name;
@@ -273,18 +273,18 @@ pub(crate) fn make_final(core: &mut Core) -> bool {
 }
 
 /// The bus thread says how the hand-over ended.
-pub(crate) fn on_hand_over(core: &mut Core, end: HandOver) {
+pub(crate) fn on_hand_over(core: &mut Core, end: SwitchoverResult) {
     if !matches!(core.shutdown.phase, Phase::HandingOver { .. }) {
         return;
     }
     match end {
         // Nobody can be told where the slots went: replies are withheld.
-        HandOver::Done if core.persistence.has_failed() => flush(core),
-        HandOver::Done => {
+        SwitchoverResult::Done if core.persistence.has_failed() => flush(core),
+        SwitchoverResult::Done => {
             tracing::info!("Switchover complete; redirecting clients to the new primary.");
             core.shutdown.phase = Phase::Redirecting { until_ms: core.now_ms + REDIRECT_MS };
         }
-        HandOver::Failed => {
+        SwitchoverResult::Failed => {
             tracing::warn!("No replica took over in time; shutting down anyway.");
             flush(core);
         }
@@ -317,7 +317,7 @@ pub fn on_turn(core: &mut Core) {
         }
         Phase::HandingOver { until_ms } => {
             if core.now_ms >= *until_ms {
-                on_hand_over(core, HandOver::Failed);
+                on_hand_over(core, SwitchoverResult::Failed);
             }
         }
         Phase::Redirecting { until_ms } => {

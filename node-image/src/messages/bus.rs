@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, mpsc};
 
 use holdfast_cluster::command::{ClusterCommand, Reply};
-use holdfast_cluster::ready::HandOver;
+use holdfast_cluster::ready::SwitchoverResult;
 use holdfast_cluster::{
     CommandFacts, Pause, Published, ReplicationFacts, RoleChange, SlotMap, Ticket,
 };
@@ -144,7 +144,7 @@ pub enum FromBus {
     /// CLUSTER RESET of a replica: delete all keys.
     FlushAll,
     /// The hand-over that [`ToBus::Leave`] asked for came to its end.
-    HandOver(HandOver),
+    HandOver(SwitchoverResult),
     /// Count keys for a command of the control port; answered by [`ToBus::KeysCounted`].
     CountKeys {
         /// Number of the question.

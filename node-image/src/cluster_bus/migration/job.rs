@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use holdfast_cluster::handover::{Departure, News, Step};
+use holdfast_cluster::slot_handoff::{SourceEvent, SourceState, Step};
 use holdfast_cluster::{ClusterCommand, CommandFacts, Reply, TransitChange};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
@@ -139,7 +139,7 @@ fn run(job: &Job, road: &Channels, is_past: bool) {
 fn end_past(job: &Job, road: &Channels) -> Result<(), JobError> {
     let mut course = Departure::Bound;
     settle(job, road, &job.slots, &mut course);
-    if course == Departure::Stayed {
+    if course == SourceState::Stayed {
         return Err(JobError::NotTaken);
     }
     wait_until_clean(job, road)
@@ -251,31 +251,31 @@ pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut D
     // A former life may have had two jobs to this target, of which one was done.
     let (all, mut slots) = (slots, &slots.clone());
     let mut left;
-    while *course == Departure::Bound {
+    while *course == SourceState::Bound {
         if road.shared.bus.routing().own_number().is_some() {
             left = all.intersection(&slots_here(job, road));
             slots = &left;
         }
         let news = if slots.is_empty() {
-            News::Claimed
+            SourceEvent::Claimed
         } else if is_gone(job, road, &mut gone_since) {
-            News::Gone
+            SourceEvent::Gone
         } else if is_void(road, (job.source, job.target), slots) {
-            News::Void
+            SourceEvent::Void
         } else {
-            News::Silence
+            SourceEvent::Silence
         };
         match course.on(news) {
             Step::Open => open_again(job, road, slots),
             Step::Keep => {
                 let kept = road.transit(slots, TransitChange::Keep).recv_timeout(OWN_PATIENCE);
-                if matches!(kept, Ok(Ok(_))) && course.on(News::Kept) == Step::Open {
+                if matches!(kept, Ok(Ok(_))) && course.on(SourceEvent::Kept) == Step::Open {
                     open_again(job, road, slots);
                 } else {
                     std::thread::sleep(LOOK_EVERY);
                 }
             }
-            _ if *course == Departure::Bound => std::thread::sleep(LOOK_EVERY),
+            _ if *course == SourceState::Bound => std::thread::sleep(LOOK_EVERY),
             _ => {}
         }
     }

@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use holdfast_cluster::handover::News;
+use holdfast_cluster::slot_handoff::SourceEvent;
 use holdfast_cluster::{Reply, TransitChange};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::Value;
@@ -257,18 +257,18 @@ impl ClaimPermit {
             match self.durable.try_recv() {
                 Ok(Ok(Reply::Integer(epoch_max))) => self.epoch_max = u64::try_from(epoch_max).ok(),
                 Err(TryRecvError::Empty) => return None,
-                _ => return Some(News::MayNot),
+                _ => return Some(SourceEvent::MayNot),
             }
             return None;
         };
         match self.heard.as_ref().map(Receiver::try_recv) {
-            Some(Ok(ReplicaAcks::ByAll)) => return Some(News::MayLeave(epoch_max)),
+            Some(Ok(ReplicaAcks::ByAll)) => return Some(SourceEvent::MayLeave(epoch_max)),
             Some(Ok(by)) => self.by = by,
             Some(Err(TryRecvError::Empty)) => return None,
             _ => {}
         }
         if self.asked.elapsed() >= HEARD_WITHIN {
-            return Some(News::MayNot);
+            return Some(SourceEvent::MayNot);
         }
         let (reply, heard) = channel();
         road.order(KeyRequest::WhoHeard { slots: slots.clone(), reply });

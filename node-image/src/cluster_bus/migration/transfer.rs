@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::TransitChange;
-use holdfast_cluster::handover::{Departure, News, Step};
+use holdfast_cluster::slot_handoff::{SourceEvent, SourceState, Step};
 use holdfast_store::Limits;
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
@@ -72,7 +72,7 @@ pub(super) struct Transfer<'a> {
     feed: Receiver<ExportChunk>,
     limits: Limits,
     libraries: &'a mut LibraryCopy,
-    course: Departure,
+    course: SourceState,
     is_walked: bool,
     /// Since when no change follows, for the slots are closed.
     closed: Option<Instant>,
@@ -117,7 +117,7 @@ impl<'a> Transfer<'a> {
             feed,
             limits,
             libraries,
-            course: Departure::Flowing,
+            course: SourceState::Flowing,
             is_walked: false,
             closed: None,
             closed_for: CLOSED_FOR,
@@ -139,19 +139,20 @@ impl<'a> Transfer<'a> {
     /// Whatever happened, it is known afterwards whose the slots are.
     fn end(&mut self, result: Result<(), JobError>) -> Result<(), JobError> {
         let (job, road) = (self.line.job, self.line.road);
-        match self.course.on(News::GiveUp) {
+        match self.course.on(SourceEvent::GiveUp) {
             Step::Revoke | Step::Open => open_again(job, road, &self.slots),
             Step::AskOutcome => settle(job, road, &self.slots, &mut self.course),
             _ => {}
         }
         match self.course {
-            Departure::Moved => Ok(()),
+            SourceState::Moved => Ok(()),
             _ => result.and(Err(JobError::NotTaken)),
         }
     }
 
     fn pump(&mut self) -> Result<(), JobError> {
-        while !matches!(self.course, Departure::Bound | Departure::Moved | Departure::Stayed) {
+        while !matches!(self.course, SourceState::Bound | SourceState::Moved | SourceState::Stayed)
+        {
             if self.line.job.is_cancelled() {
                 return Err(JobError::Cancelled);
             }
@@ -229,25 +230,25 @@ impl<'a> Transfer<'a> {
             && Instant::now() >= self.close_after
             && migration_held_at(&self.line.road.shared) != 1;
         match (self.course, self.closed) {
-            (Departure::Flowing, _) if is_near => self.ask_leave()?,
-            (Departure::Asking, _) if is_near => self.hear_leave()?,
-            (Departure::Closing(_), Some(since)) => {
+            (SourceState::Flowing, _) if is_near => self.ask_leave()?,
+            (SourceState::Asking, _) if is_near => self.hear_leave()?,
+            (SourceState::Closing(_), Some(since)) => {
                 // The target obeys TAKE whatever became of the last requests: all of them must have
                 // been taken before it is said.
                 if !self.line.finish_until(since + self.closed_for)? {
-                    self.serve_again(News::TooSlow, "the target is not accepting data");
+                    self.serve_again(SourceEvent::TooSlow, "the target is not accepting data");
                     self.close_after = Instant::now() + self.closed_for * SERVED_BETWEEN;
                     self.closed_for += CLOSED_FOR;
                     return Ok(());
                 }
                 if !self.copy_libraries()? {
-                    self.serve_again(News::TooSlow, "the target lacks function libraries");
+                    self.serve_again(SourceEvent::TooSlow, "the target lacks function libraries");
                     return Ok(());
                 }
                 while migration_held_at(&self.line.road.shared) == 2 {
                     std::thread::sleep(LOOK_EVERY);
                 }
-                if let Step::SayTake(epoch_max) = self.course.on(News::AllSent) {
+                if let Step::SayTake(epoch_max) = self.course.on(SourceEvent::AllSent) {
                     self.hand_over(epoch_max)?;
                 }
             }
@@ -272,7 +273,7 @@ impl<'a> Transfer<'a> {
         // Libraries first, so that the wait for the target's replica covers them.
         if self.copy_libraries()?
             && self.is_held_twice()?
-            && self.course.on(News::NearlyDone) == Step::AskLeave
+            && self.course.on(SourceEvent::NearlyDone) == Step::AskLeave
         {
             let (job, road) = (self.line.job, self.line.road);
             self.leave = Some(ClaimPermit::ask(road, &self.slots, job.target));
@@ -284,7 +285,7 @@ impl<'a> Transfer<'a> {
         let road = self.line.road;
         let Some(leave) = &mut self.leave else { return Ok(()) };
         let Some(news) = leave.hear(road, &self.slots) else { return Ok(()) };
-        let is_unheard = news == News::MayNot && leave.is_unheard();
+        let is_unheard = news == SourceEvent::MayNot && leave.is_unheard();
         let missing = leave.missing();
         self.leave = None;
         if self.course.on(news) == Step::Close {
@@ -313,7 +314,7 @@ impl<'a> Transfer<'a> {
     }
 
     /// The slots do not change hands this time.
-    fn serve_again(&mut self, news: News, reason: &str) {
+    fn serve_again(&mut self, news: SourceEvent, reason: &str) {
         tracing::info!("Slot migration {}: {reason}.", self.line.job.name);
         if self.course.on(news) == Step::Open {
             open_again(self.line.job, self.line.road, &self.slots);
@@ -336,7 +337,7 @@ impl<'a> Transfer<'a> {
         match self.line.peer.answer()? {
             Value::Error(text) if text.starts_with(b"NOTNOW") => {
                 let reason = String::from_utf8_lossy(&text).into_owned();
-                self.serve_again(News::NotNow, &reason);
+                self.serve_again(SourceEvent::NotNow, &reason);
                 self.try_later();
                 if self.refusals >= REFUSALS_MAX {
                     return Err(JobError::Refused { what: "transfer the slots", reason });

@@ -95,7 +95,7 @@ pub(crate) fn runs_a_script(command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use crate::engine::core::tests::{connect, core, say};
-    use holdfast_store::{CutFilter, StringValue};
+    use holdfast_store::{SnapshotFilter, StringValue};
 
     #[test]
     fn who_changes_a_large_string_waits_while_it_is_copied_for_those_who_read_it() {
@@ -107,7 +107,7 @@ mod tests {
         for cut in [false, true] {
             core.store.copy_on(4 << 20, core.now_ms);
             if cut {
-                core.store.begin_cut(CutFilter::All);
+                core.store.begin_cut(SnapshotFilter::All);
             }
             say(&mut core, id, &["APPEND", "k", "y"]);
             assert!(core.clients.get(id).unwrap().paused);

@@ -156,7 +156,7 @@ impl Ctx<'_> {
     }
 
     /// Where the client came in.
-    pub fn door(&self) -> holdfast_cluster::Door {
+    pub fn door(&self) -> holdfast_cluster::ClientListener {
         self.core.clients.get(self.client).map(clients::Client::door).unwrap_or_default()
     }
 

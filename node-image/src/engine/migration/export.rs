@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use holdfast_store::{CutEntry, CutFilter, CutId, CutProgress, Limits};
+use holdfast_store::{Limits, SnapshotFilter, SnapshotId, SnapshotProgress};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
@@ -56,7 +56,7 @@ const WALK_IDLE: Duration = Duration::from_micros(100);
 struct Export {
     slots: SlotSet,
     /// None once all keys of the cut have been sent.
-    cut: Option<CutId>,
+    cut: Option<SnapshotId>,
     feed: Sender<ExportChunk>,
     flow: Arc<Flow>,
     /// What commands of this turn read before it was sent.
@@ -241,7 +241,7 @@ pub(super) fn begin(
     }
     core.end_unit();
     let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();
-    let cut = core.store.begin_cut(CutFilter::Slots(slots.clone()));
+    let cut = core.store.begin_cut(SnapshotFilter::Slots(slots.clone()));
     let seen = core.log.end();
     flow.taken(0, 0, core.now_ms);
     // Until the target has said otherwise.
@@ -340,7 +340,7 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     }
 }
 
-fn entry_of(entry: CutEntry<'_>) -> SnapshotEntry {
+fn entry_of(entry: holdfast_store::SnapshotEntry<'_>) -> SnapshotEntry {
     SnapshotEntry {
         db: entry.db as u32,
         key: entry.key.to_vec(),
@@ -440,11 +440,11 @@ fn walk(core: &mut Core, job: u64) -> bool {
         export.flow.add(bytes, 0);
         let _ = export.feed.send(ExportChunk::Keys(entries, bytes));
     }
-    if progress == CutProgress::Done {
+    if progress == SnapshotProgress::Done {
         export.cut = None;
         let _ = export.feed.send(ExportChunk::Walked);
     }
-    progress == CutProgress::Running
+    progress == SnapshotProgress::Running
 }
 
 #[cfg(test)]

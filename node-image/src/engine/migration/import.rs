@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use holdfast_cluster::handover::{Arrival, Verdict};
+use holdfast_cluster::slot_handoff::{TargetState, Verdict};
 use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::id::NodeId;
@@ -72,7 +72,7 @@ struct Import {
     client: ClientId,
     source: NodeId,
     slots: SlotSet,
-    arrival: Arrival,
+    arrival: TargetState,
     /// TAKE has come: who hears of the claim, its highest epoch, and the offset that must be safe
     /// before it is made.
     wanted: Option<(AnswerToken, u64, u64)>,
@@ -103,7 +103,7 @@ impl Imports {
     /// A claim is on its way, or about to be: what has come must stay as it is.
     pub(super) fn is_claiming(&self) -> bool {
         let claims =
-            |import: &Import| import.wanted.is_some() || import.arrival != Arrival::Flowing;
+            |import: &Import| import.wanted.is_some() || import.arrival != TargetState::Flowing;
         self.0.iter().any(claims)
     }
 
@@ -164,7 +164,7 @@ pub(crate) fn begin(
     let asker = Asker::Client(token);
     core.to_bus.send(ToBus::Command { asker, command, facts: CommandFacts::default() });
     exempt(core, client);
-    let arrival = Arrival::Flowing;
+    let arrival = TargetState::Flowing;
     let import = Import {
         job,
         client,
@@ -190,7 +190,7 @@ pub(crate) fn feed(
     stream: &[u8],
 ) -> Result<&'static str, CommandError> {
     let import = core.migrations.imports.of(client);
-    let Some(import) = import.filter(|import| import.arrival == Arrival::Flowing) else {
+    let Some(import) = import.filter(|import| import.arrival == TargetState::Flowing) else {
         return Err(NO_IMPORT);
     };
     import.job.received(stream.len());
@@ -351,7 +351,7 @@ pub(super) fn before_routing(core: &mut Core, map: &SlotMap) {
     let is_overtaken = |import: &Import| {
         let is_mine = |slot| map.owner(slot).is_some_and(|owner| owner.id == map.my_id);
         let comes = |slot| map.importing_from(slot).is_some() || is_mine(slot);
-        import.arrival == Arrival::Flowing && import.slots.iter().any(comes)
+        import.arrival == TargetState::Flowing && import.slots.iter().any(comes)
     };
     if core.migrations.imports.0.iter().any(is_overtaken) {
         drop_where(core, "some of the slots are being imported with SETSLOT", is_overtaken);
@@ -381,7 +381,7 @@ pub(super) fn on_routing(core: &mut Core) {
     drop_where(core, "the slots now belong to another node", |import| {
         let moved = |slot| routing.owner(slot).is_none_or(|owner| owner.id != import.source);
         // A claim that was answered and is none has lost to a newer one.
-        let is_open = import.arrival != Arrival::Flowing && import.wanted.is_some();
+        let is_open = import.arrival != TargetState::Flowing && import.wanted.is_some();
         !is_open && import.slots.iter().any(moved)
     });
 }

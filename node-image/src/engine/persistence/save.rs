@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use holdfast_store::CutFilter;
+use holdfast_store::SnapshotFilter;
 
 use super::snapshot::{self, Parts, Purpose};
 use crate::base::durable;
@@ -167,7 +167,7 @@ fn write_now(core: &mut Core, path: &Path) -> io::Result<()> {
     let pace = KeyDelay::new(Arc::clone(&core.shared));
     let mut writer = head.writer();
     let usage_of = snapshot::usage_of(core);
-    let cut = core.store.begin_cut(CutFilter::All);
+    let cut = core.store.begin_cut(SnapshotFilter::All);
     let (mut db, mut result) = (None, Ok(()));
     core.store.scan_cut(cut, usize::MAX, &mut |entry| {
         if result.is_err() {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_store::rdb::WriterOptions;
-use holdfast_store::{CutFilter, CutId, CutProgress, Usage};
+use holdfast_store::{SnapshotFilter, SnapshotId, SnapshotProgress, Usage};
 
 use super::disk_events;
 use super::save::Save;
@@ -71,7 +71,7 @@ impl Parts {
 struct Running {
     run: u64,
     /// None when it holds no keys.
-    cut: Option<CutId>,
+    cut: Option<SnapshotId>,
     encoder: Encoder,
     on_the_way: usize,
     /// The encoder waits with a part of a large value until there is room for more.
@@ -198,7 +198,7 @@ pub fn begin(
     let keys = if parts.data { head.sizes.iter().map(|(keys, _)| keys).sum() } else { 0 };
     let encoder = Encoder::start(run, head, target, core.to_core.clone(), pace, processors)
         .map_err(|error| format!("failed to start a thread: {error}"))?;
-    let cut = parts.data.then(|| core.store.begin_cut(CutFilter::All));
+    let cut = parts.data.then(|| core.store.begin_cut(SnapshotFilter::All));
     if cut.is_none() {
         encoder.finish();
     }
@@ -229,7 +229,7 @@ pub fn cancel(core: &mut Core, run: u64) {
     }
 }
 
-fn forget_cut(core: &mut Core, cut: Option<CutId>) {
+fn forget_cut(core: &mut Core, cut: Option<SnapshotId>) {
     if let Some(cut) = cut {
         core.store.cancel_cut(cut);
     }
@@ -298,8 +298,8 @@ fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
     let Some(cut) = running.cut.filter(|_| !running.walked && !is_full) else { return false };
     let usage_of = usage_of(core);
     let (mut entries, mut bytes, mut steps) = (Vec::new(), 0, 0);
-    let mut progress = CutProgress::Running;
-    while progress == CutProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
+    let mut progress = SnapshotProgress::Running;
+    while progress == SnapshotProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
         progress = core.store.scan_cut(cut, STEPS_PER_LOOK, &mut |entry| {
             bytes += entry.key.len() + entry.value.heap_bytes();
             entries.push(SnapshotEntry {
@@ -318,7 +318,7 @@ fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
         running.encoder.batch(entries, rests);
         running.on_the_way += 1;
     }
-    if progress == CutProgress::Done {
+    if progress == SnapshotProgress::Done {
         running.walked = true;
         running.encoder.finish();
     }

@@ -1,6 +1,6 @@
 //! Tests of eviction, without sockets.
 
-use holdfast_store::CutFilter;
+use holdfast_store::SnapshotFilter;
 
 use super::*;
 use crate::commands::table;
@@ -61,7 +61,7 @@ fn a_replica_removes_nothing_and_when_told_to_its_log_hears_nothing_of_it() {
 fn who_needs_memory_waits_while_a_snapshot_keeps_all_that_could_go() {
     let mut core = overfull("allkeys-lru", 80);
     let id = core.clients.add(ClientKind::Normal, None, core.now_ms);
-    let cut = core.store.begin_cut(CutFilter::All);
+    let cut = core.store.begin_cut(SnapshotFilter::All);
     for n in 0..80 {
         let key = n.to_string();
         core.store.insert_text(0, key.as_bytes(), b"small now", None, core.now_ms);
