@@ -75,7 +75,7 @@ impl Collector for Facts {
 
 impl Facts {
     fn server(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
-        sheet.gauge("redis_up", "The node answers", 1)?;
+        sheet.gauge("redis_up", "1 if the node responds", 1)?;
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let role = if self.is_replica() { "slave" } else { "master" }.to_owned();
         sheet.labelled(
@@ -107,7 +107,11 @@ impl Facts {
 
     fn traffic(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
         sheet.gauge("redis_connected_clients", "Clients", self.clients)?;
-        sheet.gauge("redis_blocked_clients", "Clients that wait", self.clients_blocked)?;
+        sheet.gauge(
+            "redis_blocked_clients",
+            "Clients waiting in a blocking command",
+            self.clients_blocked,
+        )?;
         sheet.counter("redis_connections_received", "Accepted", self.connections_accepted)?;
         sheet.counter(
             "redis_rejected_connections",
@@ -162,8 +166,8 @@ impl Facts {
     }
 
     fn replication(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
-        sheet.gauge("redis_master_repl_offset", "Offset of the effect log", self.offset)?;
-        sheet.gauge("redis_connected_slaves", "Replicas with a link", self.replicas)?;
+        sheet.gauge("redis_master_repl_offset", "Replication offset", self.offset)?;
+        sheet.gauge("redis_connected_slaves", "Connected replicas", self.replicas)?;
         if self.is_replica() {
             let up = u64::from(self.health.replica_in_sync);
             sheet.gauge("redis_master_link_up", "1 if the link to the primary is up", up)?;

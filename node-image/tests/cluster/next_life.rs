@@ -52,7 +52,7 @@ fn a_second_process_over_the_directory_of_a_node_ends_and_says_why() {
     second.spawn(&[]).unwrap();
     let (status, said) = (second.wait_for(TIMEOUT).expect("it exits"), second.log());
     assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains(&format!("over the data directory {dir}")), "{said}");
+    assert!(said.contains(&format!("the data directory {dir} is in use")), "{said}");
     // The lock ends with its process, however that ends.
     node.kill();
     node.restart();

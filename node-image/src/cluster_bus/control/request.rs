@@ -1,7 +1,4 @@
-//! What the operator may say on the control port, as values.
-//!
-//! Pure: words in, an [`ControlCommand`] or the text of an error out. Not known here: who says it,
-//! and what comes of it.
+//! Parses the requests of the control port into a [`ControlCommand`] or an error, without I/O.
 
 use holdfast_cluster::command::parse::slot_ranges;
 use holdfast_cluster::command::{ParseError, parse as parse_cluster};
@@ -201,7 +198,10 @@ fn external(address: &[u8], port: &[u8]) -> Result<ControlCommand, String> {
     let port = u16::try_from(number(port)?).ok().filter(|port| *port > 0);
     match port.filter(|_| host_and_port(&address).is_some()) {
         Some(port) => Ok(ControlCommand::External { address, port }),
-        None => Err("ERR say host:port and the node's own port, or - for none".to_owned()),
+        None => {
+            Err("ERR expected host:port followed by the node's local port, or - for none"
+                .to_owned())
+        }
     }
 }
 

@@ -137,7 +137,7 @@ fn run(job: &Job, road: &Channels, is_past: bool) {
 }
 
 fn end_past(job: &Job, road: &Channels) -> Result<(), JobError> {
-    let mut course = Departure::Bound;
+    let mut course = SourceState::Bound;
     settle(job, road, &job.slots, &mut course);
     if course == SourceState::Stayed {
         return Err(JobError::NotTaken);
@@ -246,7 +246,7 @@ pub(super) fn slot_words(order: &str, source: NodeId, slots: &SlotSet) -> Vec<St
 
 /// Finds out what became of slots that the target was told to take, however long it takes; until
 /// then nobody is served by this node. Afterwards they are the target's, or open here.
-pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut Departure) {
+pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut SourceState) {
     let mut gone_since: Option<Instant> = None;
     // A former life may have had two jobs to this target, of which one was done.
     let (all, mut slots) = (slots, &slots.clone());

@@ -252,7 +252,7 @@ impl ClaimPermit {
     }
 
     /// What came of it, once something has.
-    pub(super) fn hear(&mut self, road: &Channels, slots: &SlotSet) -> Option<News> {
+    pub(super) fn hear(&mut self, road: &Channels, slots: &SlotSet) -> Option<SourceEvent> {
         let Some(epoch_max) = self.epoch_max else {
             match self.durable.try_recv() {
                 Ok(Ok(Reply::Integer(epoch_max))) => self.epoch_max = u64::try_from(epoch_max).ok(),

@@ -165,7 +165,7 @@ fn read(
     over: LoadTarget,
     turn: &mut dyn FnMut(&mut Core),
 ) -> Result<Option<LogEnd>, BootError> {
-    let failed = |why: String| BootError::Content(format!("failed to read the files: {why}"));
+    let failed = |why: String| BootError::Content(format!("failed to read the data files: {why}"));
     let ahead = ReadAhead::start(loader).map_err(|error| failed(error.to_string()))?;
     let mut turned = Instant::now();
     loop {
@@ -239,7 +239,7 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
                 ));
             }
             if over == LoadTarget::Kept && core.store.contains(db, &key, core.now_ms) {
-                return Err(format!("there is a key '{}' already", key.escape_ascii()));
+                return Err(format!("duplicate key '{}'", key.escape_ascii()));
             }
             if expires_at_ms.is_some_and(|at_ms| at_ms < core.now_ms as u64) && is_primary(core) {
                 leave_out(core, db, key);

@@ -63,7 +63,7 @@ fn lock_key(core: &mut Core, _: ClientId) {
 
 fn share_large_value(core: &mut Core, _: ClientId) {
     core.store.insert(0, b"k", StringValue::raw(vec![b'x'; 10 << 20]).into(), None, core.now_ms);
-    core.store.begin_cut(holdfast_store::CutFilter::All);
+    core.store.begin_cut(holdfast_store::SnapshotFilter::All);
 }
 
 fn fast_path(core: &mut Core, id: ClientId, args: &[&[u8]]) -> Passed {
