@@ -106,13 +106,17 @@ impl Facts {
     }
 
     fn traffic(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
-        sheet.gauge("redis_connected_clients", "Clients", self.clients)?;
+        sheet.gauge("redis_connected_clients", "Connected clients", self.clients)?;
         sheet.gauge(
             "redis_blocked_clients",
             "Clients waiting in a blocking command",
             self.clients_blocked,
         )?;
-        sheet.counter("redis_connections_received", "Accepted", self.connections_accepted)?;
+        sheet.counter(
+            "redis_connections_received",
+            "Connections accepted",
+            self.connections_accepted,
+        )?;
         sheet.counter(
             "redis_rejected_connections",
             "Connections rejected because of maxclients",
