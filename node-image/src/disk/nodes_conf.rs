@@ -210,7 +210,7 @@ impl Writer {
             match join(created) {
                 Ok(journal) => self.journal = Some(journal),
                 Err(error) => {
-                    tracing::warn!("Failed to create the journal of nodes.conf: {error}.")
+                    tracing::warn!("Failed to create the journal of nodes.conf: {error}.");
                 }
             }
         }

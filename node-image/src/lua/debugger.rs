@@ -153,7 +153,7 @@ impl Debugger {
                 Err(error) => self.say(&format!("<error> {error}")),
             },
             (b"p" | b"print", true) => {
-                self.say("Local variables can be shown only with redis.debug(...).")
+                self.say("Local variables can be shown only with redis.debug(...).");
             }
             (b"r" | b"redis", false) => drop(host::ask(|host| host.command(rest))),
             _ => {

@@ -111,7 +111,7 @@ fn row(name: &str, since: &str, page: &Page, sentence: &str) -> String {
     let arguments = syntax::shown(&page.arguments);
     let asked = format!("{} {arguments}", name.to_uppercase().replace('|', " "));
     let note = match (page.missing, page.differs) {
-        (Some((_, reason)), _) => format!("{reason}"),
+        (Some((_, reason)), _) => reason.to_owned(),
         (_, Some(how)) => format!("{sentence} **Differs:** {how}"),
         _ => sentence.to_owned(),
     };
