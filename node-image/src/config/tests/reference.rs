@@ -11,15 +11,16 @@ const INTRODUCTION: &str = "\
 
 The node reads the `redis.conf` format. Set a directive in the file, on the command line
 (`--name value`), or with `CONFIG SET`. Under the operator, use `spec.config`, which accepts
-[a subset](../operations.md#set-redis-options). The defaults below are the node's own; the operator overrides some.
+[a subset](../operations.md#set-redis-options).
+The defaults below are the node's own; the operator overrides some.
 
 A size is a number of bytes, optionally with a unit: `kb`, `mb` and `gb` are powers of 1024, and
 `k`, `m` and `g` are powers of 1000.
 
 | Run time | Meaning |
 |---|---|
-| yes | `CONFIG SET` changes it. With `follow-config-file`, so does the file (except credentials). |
-| `CONFIG SET` only | `CONFIG SET` changes it. A change in the file takes effect at the next start. |
+| yes | `CONFIG SET` changes it. So does the file with `follow-config-file`, except for secrets. |
+| `CONFIG SET` only | `CONFIG SET` changes it. A change in the file needs a restart. |
 | protected | Only `CONFIG SET` changes it, if `enable-protected-configs` allows. |
 | no | It is read only at startup. |
 

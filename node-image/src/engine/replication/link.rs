@@ -7,9 +7,7 @@
 //!      └──────────────── any error, silence, the other side closes
 //! ```
 //!
-//! Each attempt requests the stream from this node's offset, so a short outage costs only the
-//! missed writes. If the link breaks inside a transaction, the commands received so far stay queued
-//! in the primary's client, and the stream resumes after them.
+//! Each attempt resumes from this node's offset. A transaction cut off by a break stays queued.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
