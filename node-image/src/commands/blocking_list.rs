@@ -11,16 +11,16 @@ use holdfast_store::list::End;
 use super::list::ends::{PopMany, end, move_element, notify_taken, pop_name, take};
 use super::parse::deadline_ms;
 use super::{Block, CommandError, Ctx, Outcome, TimeoutReply};
-use crate::engine::keyspace::access::HandlerResult;
+use crate::engine::keyspace::access::CommandResult;
 
 /// Blocks on the keys; on each once, however often it is named.
-pub(super) fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> HandlerResult {
+pub(super) fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> CommandResult {
     let mut seen = HashSet::new();
     let keys = keys.iter().filter(|key| seen.insert(**key)).map(|key| key.to_vec()).collect();
     Ok(Outcome::Block(Block { keys, deadline_ms, timeout_reply: TimeoutReply::NullArray }))
 }
 
-fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
+fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> CommandResult {
     let (timeout, keys) = match args {
         [_, keys @ .., timeout] => (timeout, keys),
         _ => return Err(CommandError::SYNTAX),
@@ -47,17 +47,17 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
 }
 
 /// `BLPOP key... timeout`
-pub(super) fn blpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn blpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Left)
 }
 
 /// `BRPOP key... timeout`
-pub(super) fn brpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn brpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Right)
 }
 
 /// `BLMPOP timeout numkeys key... LEFT|RIGHT [COUNT n]`
-pub(super) fn blmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn blmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wish = PopMany::parse(args.get(2..).unwrap_or_default())?;
     let deadline_ms = deadline_ms(args[1], ctx.now_ms)?;
     if wish.run(ctx)? { Ok(Outcome::Done) } else { wait(wish.keys, deadline_ms) }
@@ -68,7 +68,7 @@ fn move_or_wait(
     source: (&[u8], End),
     target: (&[u8], End),
     deadline_ms: Option<i64>,
-) -> HandlerResult {
+) -> CommandResult {
     let has_list = matches!(ctx.keys().list(source.0), Ok(Some(_)));
     if ctx.woken && !has_list {
         return wait(&[source.0], deadline_ms);
@@ -85,14 +85,14 @@ fn move_or_wait(
 }
 
 /// `BLMOVE source target LEFT|RIGHT LEFT|RIGHT timeout`
-pub(super) fn blmove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn blmove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (from, to) = (end(args[3])?, end(args[4])?);
     let deadline_ms = deadline_ms(args[5], ctx.now_ms)?;
     move_or_wait(ctx, (args[1], from), (args[2], to), deadline_ms)
 }
 
 /// `BRPOPLPUSH source target timeout`
-pub(super) fn brpoplpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn brpoplpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let deadline_ms = deadline_ms(args[3], ctx.now_ms)?;
     move_or_wait(ctx, (args[1], End::Right), (args[2], End::Left), deadline_ms)
 }

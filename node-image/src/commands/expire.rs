@@ -7,7 +7,7 @@ use holdfast_store::number::IntText;
 use super::parse::{integer, is_word};
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::engine::dispatch::spec::KeyUse;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// The commands of this file.
@@ -178,7 +178,7 @@ impl Conditions {
     }
 }
 
-fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> HandlerResult {
+fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> CommandResult {
     let key = args[1];
     let conditions = Conditions::parse(args.get(3..).unwrap_or_default())?;
     let number = integer(args[2])?;
@@ -196,29 +196,29 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> Handler
 }
 
 /// `EXPIRE key seconds [NX|XX|GT|LT]`
-fn expire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn expire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     set(ctx, args, 1000, now_ms)
 }
 
 /// `PEXPIRE key milliseconds [NX|XX|GT|LT]`
-fn pexpire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pexpire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     set(ctx, args, 1, now_ms)
 }
 
 /// `EXPIREAT key seconds [NX|XX|GT|LT]`
-fn expireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn expireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     set(ctx, args, 1000, 0)
 }
 
 /// `PEXPIREAT key milliseconds [NX|XX|GT|LT]`
-fn pexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     set(ctx, args, 1, 0)
 }
 
 /// Writes -2 without a key, -1 without an expiry, or what the expiry comes to.
-fn tell(ctx: &mut Ctx<'_>, key: &[u8], shown: impl Fn(i64) -> i64) -> HandlerResult {
+fn tell(ctx: &mut Ctx<'_>, key: &[u8], shown: impl Fn(i64) -> i64) -> CommandResult {
     ctx.keys().shows(key);
     let answer = match ctx.keys().expiry_ms(key) {
         None => -2,
@@ -235,29 +235,29 @@ pub(super) fn seconds(milliseconds: i64) -> i64 {
 }
 
 /// `TTL key`
-fn ttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn ttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     tell(ctx, args[1], |at_ms| seconds(at_ms.saturating_sub(now_ms).max(0)))
 }
 
 /// `PTTL key`
-fn pttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     tell(ctx, args[1], |at_ms| at_ms.saturating_sub(now_ms).max(0))
 }
 
 /// `EXPIRETIME key`
-fn expiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn expiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     tell(ctx, args[1], seconds)
 }
 
 /// `PEXPIRETIME key`
-fn pexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     tell(ctx, args[1], |at_ms| at_ms)
 }
 
 /// `PERSIST key`
-fn persist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn persist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let expires = matches!(ctx.keys().expiry_ms(key), Some(Some(_)));
     if expires {

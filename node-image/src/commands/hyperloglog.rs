@@ -9,7 +9,7 @@ use holdfast_store::hyperloglog::{self as hll, Corrupt, REGISTERS};
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::config::Name;
 use crate::engine::dispatch::spec::KeyUse;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::persistence;
 
@@ -120,7 +120,7 @@ fn sparse_bytes_max(ctx: &Ctx<'_>) -> usize {
 }
 
 /// `PFADD key [element ...]`
-fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, elements) = (args[1], args.get(2..).unwrap_or_default());
     let limit = sparse_bytes_max(ctx);
     let created = create(ctx, key)?;
@@ -142,7 +142,7 @@ fn pfadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `PFCOUNT key [key ...]`
-fn pfcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pfcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let count = match args {
         [_, key] => count_one(ctx, key)?,
         _ => {
@@ -185,7 +185,7 @@ fn count_one(ctx: &mut Ctx<'_>, key: &[u8]) -> Result<u64, CommandError> {
 }
 
 /// `PFMERGE target [key ...]`: the target's own elements stay.
-fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let target = args[1];
     let limit = sparse_bytes_max(ctx);
     let mut registers = [0; REGISTERS];
@@ -209,7 +209,7 @@ fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `PFDEBUG GETREG | DECODE | ENCODING | TODENSE key`
-fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (word, key) = (args[1], args[2]);
     let Some(sparse) = read(ctx, key, hll::is_sparse)? else {
         return Err(CommandError::new("ERR The specified key does not exist"));
@@ -252,7 +252,7 @@ fn make_dense(ctx: &mut Ctx<'_>, key: &[u8], sparse: bool) -> Result<(), Command
 
 /// `PFSELFTEST`: both forms, filled alike, must hold the same registers and estimate within six
 /// standard errors (0.81 % each) of the truth.
-fn pfselftest(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+fn pfselftest(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     const ELEMENTS: u64 = 100_000;
     const ERROR_MAX: f64 = 6.0 * 0.0081;
     let failed = |why: String| CommandError::text(format!("ERR TESTFAILED {why}"));

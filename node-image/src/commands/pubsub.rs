@@ -11,7 +11,7 @@ use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, Outcome};
 use crate::engine::clients::pubsub::{Kind, write_change};
 use crate::engine::cluster::pass_on_published;
 use crate::engine::dispatch::spec::KeyUse;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 const COMMON: Flags = Flags::PUBSUB.and(Flags::LOADING).and(Flags::STALE);
 const SUBSCRIBING: Flags = COMMON.and(Flags::NOSCRIPT);
@@ -187,7 +187,7 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-fn join(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> HandlerResult {
+fn join(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
     for name in args.iter().skip(1) {
         ctx.core.subscribe(ctx.client, kind, name);
         tell(ctx, kind.joined(), kind, Some(name));
@@ -195,7 +195,7 @@ fn join(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> HandlerResult {
     DONE
 }
 
-fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> HandlerResult {
+fn leave(ctx: &mut Ctx<'_>, args: &[&[u8]], kind: Kind) -> CommandResult {
     let first =
         |ctx: &Ctx<'_>| ctx.core.clients.get(ctx.client)?.subscriptions.of(kind).first().cloned();
     let end = |ctx: &mut Ctx<'_>, name: &[u8]| {
@@ -220,32 +220,32 @@ fn tell(ctx: &mut Ctx<'_>, what: &str, kind: Kind, name: Option<&[u8]>) {
 }
 
 /// `SUBSCRIBE channel...`
-fn subscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn subscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     join(ctx, args, Kind::Channel)
 }
 
 /// `PSUBSCRIBE pattern...`
-fn psubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn psubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     join(ctx, args, Kind::Pattern)
 }
 
 /// `SSUBSCRIBE channel...`
-fn ssubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn ssubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     join(ctx, args, Kind::Shard)
 }
 
 /// `UNSUBSCRIBE [channel...]`
-fn unsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn unsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     leave(ctx, args, Kind::Channel)
 }
 
 /// `PUNSUBSCRIBE [pattern...]`
-fn punsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn punsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     leave(ctx, args, Kind::Pattern)
 }
 
 /// `SUNSUBSCRIBE [channel...]`
-fn sunsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn sunsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     leave(ctx, args, Kind::Shard)
 }
 
@@ -270,7 +270,7 @@ fn carry(ctx: &mut Ctx<'_>, args: &[&[u8]], sharded: bool) -> Result<(), Command
 }
 
 /// `PUBLISH channel message`: the number of listeners of this node.
-fn publish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn publish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     carry(ctx, args, false)?;
     let count = ctx.core.deliver(args[1], args[2]);
     ctx.reply.integer(count as i64);
@@ -278,7 +278,7 @@ fn publish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SPUBLISH channel message`: the number of listeners of this node.
-fn spublish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn spublish(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     carry(ctx, args, true)?;
     let count = ctx.core.deliver_in_shard(args[1], args[2]);
     ctx.reply.integer(count as i64);
@@ -294,7 +294,7 @@ fn list<'a>(
     reply: &mut holdfast_wire::resp::ReplyBuf,
     args: &[&[u8]],
     names: impl Iterator<Item = &'a [u8]>,
-) -> HandlerResult {
+) -> CommandResult {
     let pattern = match args {
         [_, _] => None,
         [_, _, pattern] => Some(pattern),
@@ -318,23 +318,23 @@ fn too_many(args: &[&[u8]]) -> CommandError {
 }
 
 /// `PUBSUB CHANNELS [pattern]`
-fn channels(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn channels(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     list(ctx.reply, args, ctx.core.pubsub.channels())
 }
 
 /// `PUBSUB SHARDCHANNELS [pattern]`
-fn shardchannels(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn shardchannels(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     list(ctx.reply, args, ctx.core.pubsub.shard_channels())
 }
 
 /// `PUBSUB NUMPAT`
-fn numpat(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+fn numpat(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     ctx.reply.integer(ctx.core.pubsub.pattern_count() as i64);
     DONE
 }
 
 /// `PUBSUB NUMSUB [channel...]`
-fn numsub(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn numsub(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     ctx.reply.array(args.len().saturating_sub(2) * 2);
     for name in args.iter().skip(2) {
         ctx.reply.bulk(name);
@@ -344,7 +344,7 @@ fn numsub(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `PUBSUB SHARDNUMSUB [channel...]`
-fn shardnumsub(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn shardnumsub(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     ctx.reply.array(args.len().saturating_sub(2) * 2);
     for name in args.iter().skip(2) {
         let slot = ctx.core.channel_slot(name);

@@ -7,11 +7,11 @@ use holdfast_store::{StringValue, Value};
 use super::offset;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// `SETBIT key offset value`
-pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     const NOT_A_BIT: CommandError = CommandError::new("ERR bit is not an integer or out of range");
     let key = args[1];
     let at = offset(ctx, parse_i64(args[2]))?;
@@ -37,7 +37,7 @@ pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GETBIT key offset`
-pub(super) fn getbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn getbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let at = offset(ctx, parse_i64(args[2]))?;
     let on = ctx.keys().string(args[1])?.is_some_and(|string| bits::get(&string.text(), at));
     ctx.reply.integer(i64::from(on));
@@ -82,7 +82,7 @@ impl Unit {
 }
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`
-pub(super) fn bitcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bitcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     // A missing key has no bits, whatever stands behind it.
     let Some(string) = keys.string(args[1])? else {
@@ -109,7 +109,7 @@ pub(super) fn bitcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `BITPOS key bit [start [end [BYTE | BIT]]]`
-pub(super) fn bitpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bitpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wanted = match integer(args[2])? {
         0 => false,
         1 => true,
@@ -142,7 +142,7 @@ pub(super) fn bitpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `BITOP AND | OR | XOR | NOT target key [key ...]`
-pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let op = match args[1] {
         word if is_word(word, "and") => Some(BitOp::And),
         word if is_word(word, "or") => Some(BitOp::Or),

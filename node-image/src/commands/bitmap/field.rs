@@ -7,7 +7,7 @@ use holdfast_store::number::parse_i64;
 use super::{BAD_OFFSET, offset};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// One subcommand.
@@ -101,7 +101,7 @@ fn parse_place(ctx: &Ctx<'_>, kind: &[u8], at: &[u8]) -> Result<(FieldType, u64)
 }
 
 /// `BITFIELD key [GET type offset | [OVERFLOW how] SET type offset value | ...]`
-pub(super) fn bitfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bitfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let steps = parse(ctx, args)?;
     let wanted = steps.iter().filter(|step| step.writes()).map(Step::len_wanted).max();
     match wanted {
@@ -111,7 +111,7 @@ pub(super) fn bitfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `BITFIELD_RO key [GET type offset ...]`
-pub(super) fn bitfield_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bitfield_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let steps = parse(ctx, args)?;
     if steps.iter().any(Step::writes) {
         return Err(CommandError::new("ERR BITFIELD_RO only supports the GET subcommand"));
@@ -119,7 +119,7 @@ pub(super) fn bitfield_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     read(ctx, args[1], &steps)
 }
 
-fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step]) -> HandlerResult {
+fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let text = keys.string(key)?.map(StringValue::text);
     let bytes = text.as_deref().unwrap_or_default();
@@ -130,7 +130,7 @@ fn read(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step]) -> HandlerResult {
     DONE
 }
 
-fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step], len_wanted: usize) -> HandlerResult {
+fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step], len_wanted: usize) -> CommandResult {
     let len = ctx.keys().string(key)?.map_or(0, StringValue::len);
     let mut answers = Vec::with_capacity(steps.len());
     let mut changed = len < len_wanted;

@@ -8,7 +8,7 @@ use super::me;
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::clients::tracking::{Tracking, redirection};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 fn text(text: &'static str) -> CommandError {
     CommandError::new(text)
@@ -106,7 +106,7 @@ fn collision(prefix: &[u8], what: &str, other: &[u8]) -> CommandError {
 }
 
 /// `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX p...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-pub(crate) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(crate) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut wish, prefixes) = parse(ctx, args.get(3..).unwrap_or_default())?;
     let on = super::on_or_off(args.get(2))?;
     if on {
@@ -121,7 +121,7 @@ pub(crate) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `CLIENT CACHING YES|NO`
-pub(super) fn caching(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn caching(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let word = args.get(2).copied().unwrap_or_default();
     let tracking = me(ctx)?.tracking.as_deref_mut().filter(|t| t.opt_in || t.opt_out);
     let tracking = tracking.ok_or(text(
@@ -149,14 +149,14 @@ pub(super) fn caching(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `CLIENT GETREDIR`
-pub(super) fn getredir(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+pub(super) fn getredir(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     let serial = redirection(me(ctx)?.tracking.as_deref());
     ctx.reply.integer(serial);
     DONE
 }
 
 /// `CLIENT TRACKINGINFO`
-pub(super) fn trackinginfo(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+pub(super) fn trackinginfo(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     let tracking = me(ctx)?.tracking.as_deref().cloned();
     let mut flags = vec![if tracking.is_some() { "on" } else { "off" }];
     let wish = tracking.clone().unwrap_or_default();

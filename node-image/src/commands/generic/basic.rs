@@ -3,14 +3,14 @@
 use crate::commands::parse::{integer_32, integer_or, is_word};
 use crate::commands::{CommandError, Ctx, connection};
 use crate::config::Name;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 const SAME_OBJECT: CommandError =
     CommandError::new("ERR source and destination objects are the same");
 
 /// `DEL key...` and `UNLINK key...`: large values are freed later in both.
-pub(super) fn del(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn del(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut removed = 0;
     for key in args.iter().skip(1) {
         if ctx.keys().remove(key) {
@@ -27,14 +27,14 @@ pub(super) fn del(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `EXISTS key...`
-pub(super) fn exists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn exists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let count = args.iter().skip(1).filter(|key| ctx.keys().shows(key)).count();
     ctx.reply.integer(count as i64);
     DONE
 }
 
 /// `TOUCH key...`
-pub(super) fn touch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn touch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (db, now_ms) = (ctx.db, ctx.now_ms);
     // This one is a use even for a client that otherwise leaves no trace.
     let used = |key: &&&[u8]| {
@@ -47,7 +47,7 @@ pub(super) fn touch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `TYPE key`
-pub(super) fn type_of(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn type_of(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (db, now_ms) = (ctx.db, ctx.now_ms);
     ctx.keys().shows(args[1]);
     let value = ctx.core.store.get_quietly(db, args[1], now_ms);
@@ -56,7 +56,7 @@ pub(super) fn type_of(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `RANDOMKEY`
-pub(super) fn randomkey(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+pub(super) fn randomkey(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     match ctx.core.store.random_key(ctx.db, ctx.now_ms) {
         Some(key) => ctx.reply.bulk(&key),
         None => ctx.reply.null(),
@@ -95,14 +95,14 @@ fn rename_to(
 }
 
 /// `RENAME key name`
-pub(super) fn rename(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn rename(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     rename_to(ctx, args[1], args[2], true)?;
     ctx.reply.ok();
     DONE
 }
 
 /// `RENAMENX key name`
-pub(super) fn renamenx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn renamenx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let renamed = rename_to(ctx, args[1], args[2], false)?;
     ctx.reply.integer(i64::from(renamed));
     DONE
@@ -113,7 +113,7 @@ fn database(ctx: &Ctx<'_>, arg: &[u8]) -> Result<usize, CommandError> {
 }
 
 /// `MOVE key db`
-pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     if ctx.core.is_cluster() {
         return Err(CommandError::new("ERR MOVE is not allowed in cluster mode"));
@@ -139,7 +139,7 @@ pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SWAPDB db db`
-pub(super) fn swapdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn swapdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if ctx.core.is_cluster() {
         return Err(CommandError::new("ERR SWAPDB is not allowed in cluster mode"));
     }
@@ -169,7 +169,7 @@ pub(super) fn swapdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `COPY key copy [DB db] [REPLACE]`
-pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (source, target) = (args[1], args[2]);
     let (db, now_ms) = (ctx.db, ctx.now_ms);
     let (mut target_db, mut replace) = (db, false);

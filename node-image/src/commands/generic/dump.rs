@@ -5,11 +5,11 @@ use holdfast_store::rdb::{Problem, RdbError, dump_payload, restore_payload, with
 
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// `DUMP key`
-pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let limits = keys.limits();
     match keys.value(args[1]) {
@@ -85,7 +85,7 @@ impl Options {
 }
 
 /// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]`
-pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, payload) = (args[1], args[3]);
     let options = Options::parse(args.get(4..).unwrap_or_default())?;
     if !options.replace && ctx.keys().contains(key) {

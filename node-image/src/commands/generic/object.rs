@@ -4,7 +4,7 @@ use holdfast_store::{StringValue, Tracking, Value};
 
 use crate::commands::{Command, CommandError, Ctx, Flags, Group, KeySpec};
 use crate::engine::dispatch::spec::KeyUse;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// Subcommands of OBJECT.
 pub(super) const SUBCOMMANDS: &[Command] = &[
@@ -50,7 +50,7 @@ const fn subcommand(name: &'static str, summary: &'static str) -> Command {
 }
 
 /// `OBJECT ENCODING key`
-fn encoding(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn encoding(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     match ctx.core.store.get_quietly(ctx.db, args[2], ctx.now_ms) {
         Some(value) => ctx.reply.bulk(value.encoding().name().as_bytes()),
         None => ctx.reply.null(),
@@ -60,7 +60,7 @@ fn encoding(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 
 /// `OBJECT REFCOUNT key`: no value is shared between keys. A small number costs no memory of its
 /// own, which clients know as a count without end.
-fn refcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn refcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     const SMALL_NUMBER_MAX: i64 = 9_999;
     // A number is shared only where no key needs to know its own use.
     let shares = !ctx.core.memory.counts_use();
@@ -75,7 +75,7 @@ fn refcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `OBJECT IDLETIME key`
-fn idletime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn idletime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (db, key, now_ms) = (ctx.db, args[2], ctx.now_ms);
     let store = &mut ctx.core.store;
     if !store.contains(db, key, now_ms) {
@@ -94,7 +94,7 @@ fn idletime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `OBJECT FREQ key`
-fn freq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+fn freq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (db, key, now_ms) = (ctx.db, args[2], ctx.now_ms);
     let store = &mut ctx.core.store;
     if !store.contains(db, key, now_ms) {
@@ -113,7 +113,7 @@ fn freq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `OBJECT HELP`
-fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     const LINES: [&str; 11] = [
         "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
         "ENCODING <key>",

@@ -11,7 +11,7 @@ use holdfast_wire::slot::Slot;
 
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// What a step of SCAN or of a sister is asked for.
 pub(in crate::commands) struct ScanOptions<'a> {
@@ -160,7 +160,7 @@ pub(in crate::commands) fn look_at_keys(
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]`
-pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut cursor = ScanOptions::parse_cursor(args[1])?;
     let options = ScanOptions::parse(args, 2, true)?;
     let mut expired: Vec<Vec<u8>> = Vec::new();
@@ -191,7 +191,7 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `KEYS pattern`
-pub(super) fn keys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn keys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     let mark = ctx.reply.mark();
     let mut count = 0;

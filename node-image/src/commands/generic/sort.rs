@@ -13,7 +13,7 @@ use holdfast_store::list::{End, List};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse};
 use crate::engine::acl;
-use crate::engine::keyspace::access::{DONE, HandlerResult, Keyspace};
+use crate::engine::keyspace::access::{CommandResult, DONE, Keyspace};
 use crate::engine::keyspace::notify::EventClass;
 
 /// The collection, and the key behind the last STORE. What BY and GET read is not told: these
@@ -197,12 +197,12 @@ fn copied<E: Deref<Target = [u8]>>(
 }
 
 /// `SORT key [BY pattern] [LIMIT start count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE key]`
-pub(super) fn sort(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sort(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     sort_with(ctx, args, false)
 }
 
 /// `SORT_RO`: the same without STORE.
-pub(super) fn sort_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sort_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     sort_with(ctx, args, true)
 }
 
@@ -238,7 +238,7 @@ fn elements(
     }
 }
 
-fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> HandlerResult {
+fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> CommandResult {
     let cluster = ctx.core.is_cluster();
     let reads_all = ctx.is_replay() || acl::reads_all_keys(ctx.core, ctx.client, ctx.command, args);
     let patterns = |option: &str| match (cluster, reads_all) {

@@ -7,7 +7,7 @@ use holdfast_store::number::IntText;
 use crate::commands::parse::is_word;
 use crate::commands::sorted_set::write::{Conditions, set_scores};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// A point from two arguments.
@@ -22,7 +22,7 @@ pub(super) fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandE
 }
 
 /// `GEOADD key [NX|XX] [CH] longitude latitude member...`
-pub(super) fn geoadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn geoadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let mut conditions = Conditions::default();
     let mut rest = args.get(2..).unwrap_or_default();

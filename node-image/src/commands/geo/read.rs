@@ -6,7 +6,7 @@ use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// Metres of a unit.
 pub(super) fn unit(arg: &[u8]) -> Result<f64, CommandError> {
@@ -42,7 +42,7 @@ pub(super) fn write_point(reply: &mut ReplyBuf, point: Point) {
 }
 
 /// `GEOPOS key [member...]`
-pub(super) fn geopos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn geopos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let set = keys.sorted_set(args[1])?;
     reply.array(args.len() - 2);
@@ -56,7 +56,7 @@ pub(super) fn geopos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GEOHASH key [member...]`
-pub(super) fn geohash(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn geohash(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let set = keys.sorted_set(args[1])?;
     reply.array(args.len() - 2);
@@ -70,7 +70,7 @@ pub(super) fn geohash(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GEODIST key member member [unit]`
-pub(super) fn geodist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn geodist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let metres = match args.get(4..).unwrap_or_default() {
         [] => 1.0,
         [arg] => unit(arg)?,

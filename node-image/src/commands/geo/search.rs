@@ -11,7 +11,7 @@ use super::read::{place_of, unit, write_distance, write_point};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::sorted_set::bounds::Scores;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// How the middle and the shape are told, and whether the result may be stored.
@@ -339,7 +339,7 @@ fn store(ctx: &mut Ctx<'_>, query: &Query<'_>, found: &[Found], target: &[u8], e
     ctx.reply.integer(found.len() as i64);
 }
 
-fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> HandlerResult {
+fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> CommandResult {
     let source = if dialect == Dialect::SearchStore { args[2] } else { args[1] };
     let mut keys = ctx.keys();
     let set = keys.sorted_set(source)?;
@@ -383,32 +383,32 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> HandlerResult {
 }
 
 /// `GEORADIUS key longitude latitude radius unit [options]`
-pub(super) fn georadius(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn georadius(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Dialect::Radius { by_member: false, may_store: true })
 }
 
 /// `GEORADIUS_RO`: the same without storing.
-pub(super) fn georadius_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn georadius_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Dialect::Radius { by_member: false, may_store: false })
 }
 
 /// `GEORADIUSBYMEMBER key member radius unit [options]`
-pub(super) fn georadiusbymember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn georadiusbymember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Dialect::Radius { by_member: true, may_store: true })
 }
 
 /// `GEORADIUSBYMEMBER_RO`: the same without storing.
-pub(super) fn georadiusbymember_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn georadiusbymember_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Dialect::Radius { by_member: true, may_store: false })
 }
 
 /// `GEOSEARCH key FROMMEMBER member|FROMLONLAT x y BYRADIUS r unit|BYBOX w h unit [options]`, or
 /// `BYPOLYGON corners x y x y x y...` without a place
-pub(super) fn geosearch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn geosearch(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Dialect::Search)
 }
 
 /// `GEOSEARCHSTORE target source ... [STOREDIST]`
-pub(super) fn geosearchstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn geosearchstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Dialect::SearchStore)
 }

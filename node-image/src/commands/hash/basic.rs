@@ -9,7 +9,7 @@ use holdfast_store::number::{IntText, parse_i64};
 
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing, answer_text};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_text};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Sets the pairs behind the key: how many fields are new.
@@ -74,21 +74,21 @@ impl Ctx<'_> {
 }
 
 /// `HSET key field value [field value...]`
-pub(super) fn hset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let new = set_pairs(ctx, args)?;
     ctx.reply.integer(new);
     DONE
 }
 
 /// `HMSET key field value [field value...]`
-pub(super) fn hmset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hmset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     set_pairs(ctx, args)?;
     ctx.reply.ok();
     DONE
 }
 
 /// `HSETNX key field value`
-pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let exists = ctx.keys().hash(args[1])?.is_some_and(|hash| hash.get(args[2]).is_some());
     if !exists {
         let over = ctx.keys().change_hash(args[1], Missing::Create, |hash, limits| {
@@ -104,7 +104,7 @@ pub(super) fn hsetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HGET key field`
-pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     match keys.hash(args[1])?.and_then(|hash| hash.get(args[2])) {
         Some(value) => answer_text(reply, &value),
@@ -114,7 +114,7 @@ pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HMGET key field...`
-pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(args.len() - 2);
@@ -128,7 +128,7 @@ pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HDEL key field...`
-pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.keys().fields_now_ms();
     let mut met_over = false;
     let removed = ctx.keys().change_hash(args[1], Missing::Skip, |hash, _| {
@@ -159,21 +159,21 @@ pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HEXISTS key field`
-pub(super) fn hexists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hexists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let exists = ctx.keys().hash(args[1])?.is_some_and(|hash| hash.get(args[2]).is_some());
     ctx.reply.integer(i64::from(exists));
     DONE
 }
 
 /// `HLEN key`
-pub(super) fn hlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().hash(args[1])?.map_or(0, HashView::len);
     ctx.reply.integer(len as i64);
     DONE
 }
 
 /// `HSTRLEN key field`
-pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut keys = ctx.keys();
     let value = keys.hash(args[1])?.and_then(|hash| hash.get(args[2]));
     let len = value.map_or(0, |value| value.len());
@@ -182,7 +182,7 @@ pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HGETALL key`
-pub(super) fn hgetall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hgetall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.map(hash.map_or(0, HashView::present));
@@ -194,7 +194,7 @@ pub(super) fn hgetall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HKEYS key`
-pub(super) fn hkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(hash.map_or(0, HashView::present));
@@ -203,7 +203,7 @@ pub(super) fn hkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HVALS key`
-pub(super) fn hvals(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hvals(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(hash.map_or(0, HashView::present));
@@ -212,7 +212,7 @@ pub(super) fn hvals(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HINCRBY key field amount`
-pub(super) fn hincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, field) = (args[1], args[2]);
     let amount = integer(args[3])?;
     let number = match ctx.keys().hash(key)?.and_then(|hash| hash.get(field)) {
@@ -230,7 +230,7 @@ pub(super) fn hincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HINCRBYFLOAT key field amount`; replicas get the digits of the sum.
-pub(super) fn hincrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hincrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     const NOT_FINITE: CommandError =
         CommandError::new("ERR increment would produce NaN or Infinity");
     let (key, field) = (args[1], args[2]);

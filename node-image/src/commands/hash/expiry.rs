@@ -10,7 +10,7 @@ use super::fields::{self, NOT_AS_MANY};
 use crate::commands::expire::{Conditions, seconds};
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 const NO_FIELD: i64 = -2;
@@ -73,7 +73,7 @@ impl Ctx<'_> {
 }
 
 /// `key time [NX|XX|GT|LT] FIELDS n field...`
-fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> HandlerResult {
+fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> CommandResult {
     let key = args[1];
     let place = fields::find(args, 3)?;
     let conditions = Conditions::parse(args.get(3..place).unwrap_or_default())?;
@@ -111,29 +111,29 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> Handler
 }
 
 /// `HEXPIRE key seconds [NX|XX|GT|LT] FIELDS n field...`
-pub(super) fn hexpire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hexpire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     set(ctx, args, 1000, now_ms)
 }
 
 /// `HPEXPIRE key milliseconds [NX|XX|GT|LT] FIELDS n field...`
-pub(super) fn hpexpire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hpexpire(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     set(ctx, args, 1, now_ms)
 }
 
 /// `HEXPIREAT key seconds [NX|XX|GT|LT] FIELDS n field...`
-pub(super) fn hexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     set(ctx, args, 1000, 0)
 }
 
 /// `HPEXPIREAT key milliseconds [NX|XX|GT|LT] FIELDS n field...`
-pub(super) fn hpexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hpexpireat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     set(ctx, args, 1, 0)
 }
 
 /// `HPERSIST key FIELDS n field...`
-pub(super) fn hpersist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hpersist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let fields = fields::at(args, 2, NOT_AS_MANY)?;
     let now_ms = ctx.keys().fields_now_ms();
@@ -166,7 +166,7 @@ pub(super) fn hpersist(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `key FIELDS n field...`, answered for each field.
-fn tell(ctx: &mut Ctx<'_>, args: &[&[u8]], shown: impl Fn(i64) -> i64) -> HandlerResult {
+fn tell(ctx: &mut Ctx<'_>, args: &[&[u8]], shown: impl Fn(i64) -> i64) -> CommandResult {
     let fields = fields::at(args, 2, CommandError::SYNTAX)?;
     let (mut keys, reply) = ctx.split();
     let hash: Option<HashView<'_>> = keys.hash(args[1])?;
@@ -182,23 +182,23 @@ fn tell(ctx: &mut Ctx<'_>, args: &[&[u8]], shown: impl Fn(i64) -> i64) -> Handle
 }
 
 /// `HTTL key FIELDS n field...`
-pub(super) fn httl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn httl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     tell(ctx, args, |at_ms| seconds(at_ms.saturating_sub(now_ms).max(0)))
 }
 
 /// `HPTTL key FIELDS n field...`
-pub(super) fn hpttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hpttl(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let now_ms = ctx.now_ms;
     tell(ctx, args, |at_ms| at_ms.saturating_sub(now_ms).max(0))
 }
 
 /// `HEXPIRETIME key FIELDS n field...`
-pub(super) fn hexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     tell(ctx, args, seconds)
 }
 
 /// `HPEXPIRETIME key FIELDS n field...`
-pub(super) fn hpexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hpexpiretime(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     tell(ctx, args, |at_ms| at_ms)
 }

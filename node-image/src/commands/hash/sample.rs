@@ -8,12 +8,12 @@ use crate::commands::generic::scan::{ScanOptions, write_scan};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::sample::distinct;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, answer_text};
+use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
 
 type Pair<'a> = (Text<'a>, Text<'a>);
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
-pub(super) fn hrandfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hrandfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let Some(count) = args.get(2) else { return one_field(ctx, args[1]) };
     let count = integer(count)?;
     if count == i64::MIN {
@@ -65,7 +65,7 @@ pub(super) fn hrandfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     DONE
 }
 
-fn one_field(ctx: &mut Ctx<'_>, key: &[u8]) -> HandlerResult {
+fn one_field(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
     let mut random = Random::new(ctx.core.store.random().next_u64());
     let (mut keys, reply) = ctx.split();
     match keys.hash(key)?.and_then(|hash| hash.random(|| random.next_u64())) {
@@ -92,7 +92,7 @@ fn write(reply: &mut ReplyBuf, (field, value): Pair<'_>, with_values: bool) {
 }
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]`
-pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = ScanOptions::parse_cursor(args[2])?;
     let mut keys = ctx.keys();
     let Some(hash) = keys.hash(args[1])? else {

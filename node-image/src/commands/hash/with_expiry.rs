@@ -8,7 +8,7 @@ use super::expiry::{Changed, point_ms};
 use super::fields::{self, NOT_AS_MANY};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing, answer_text};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_text};
 use crate::engine::keyspace::notify::EventClass;
 
 /// What an option says about the expiry.
@@ -94,7 +94,7 @@ fn at_ms(ctx: &Ctx<'_>, expiry: Expiry<'_>) -> Result<Option<i64>, CommandError>
 }
 
 /// `HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value...`
-pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let place = fields::find(args, 2)?;
     let options = Options::parse(args.get(2..place).unwrap_or_default(), true)?;
@@ -214,7 +214,7 @@ fn write_all(ctx: &mut Ctx<'_>, values: &[Option<Vec<u8>>]) {
 }
 
 /// `HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field...`
-pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let place = fields::find(args, 2)?;
     let options = Options::parse(args.get(2..place).unwrap_or_default(), false)?;
@@ -265,7 +265,7 @@ pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `HGETDEL key FIELDS n field...`
-pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let fields = fields::at(args, 2, NOT_AS_MANY)?;
     ctx.keys().hash(key)?;

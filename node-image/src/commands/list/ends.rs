@@ -8,7 +8,7 @@ use holdfast_store::number::IntText;
 
 use crate::commands::parse::{count, is_word, pop_many};
 use crate::commands::{CommandError, Ctx, Outcome};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// The end that a word means.
@@ -22,7 +22,7 @@ pub(in crate::commands) fn end(arg: &[u8]) -> Result<End, CommandError> {
     }
 }
 
-fn push(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End, missing: Missing) -> HandlerResult {
+fn push(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End, missing: Missing) -> CommandResult {
     let len = ctx.keys().change_list(args[1], missing, |list, limits| {
         args.iter().skip(2).for_each(|element| list.push(end, element, limits));
         list.len()
@@ -35,22 +35,22 @@ fn push(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End, missing: Missing) -> Handle
 }
 
 /// `LPUSH key element...`
-pub(super) fn lpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     push(ctx, args, End::Left, Missing::Create)
 }
 
 /// `RPUSH key element...`
-pub(super) fn rpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn rpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     push(ctx, args, End::Right, Missing::Create)
 }
 
 /// `LPUSHX key element...`
-pub(super) fn lpushx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lpushx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     push(ctx, args, End::Left, Missing::Skip)
 }
 
 /// `RPUSHX key element...`
-pub(super) fn rpushx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn rpushx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     push(ctx, args, End::Right, Missing::Skip)
 }
 
@@ -91,7 +91,7 @@ pub(in crate::commands) fn pop_name(end: End) -> &'static [u8] {
     }
 }
 
-fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
+fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> CommandResult {
     let key = args[1];
     let wanted = match args {
         [_, _] => None,
@@ -125,12 +125,12 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
 }
 
 /// `LPOP key [count]`
-pub(super) fn lpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Left)
 }
 
 /// `RPOP key [count]`
-pub(super) fn rpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn rpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Right)
 }
 
@@ -173,7 +173,7 @@ impl<'a> PopMany<'a> {
 }
 
 /// `LMPOP numkeys key... LEFT|RIGHT [COUNT n]`
-pub(super) fn lmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wish = PopMany::parse(args.get(1..).unwrap_or_default())?;
     if !wish.run(ctx)? {
         ctx.reply.null_array();
@@ -221,7 +221,7 @@ pub(in crate::commands) fn move_element(
 }
 
 /// `LMOVE source target LEFT|RIGHT LEFT|RIGHT`
-pub(super) fn lmove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lmove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (from, to) = (end(args[3])?, end(args[4])?);
     if !move_element(ctx, (args[1], from), (args[2], to))? {
         ctx.reply.null();
@@ -230,7 +230,7 @@ pub(super) fn lmove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `RPOPLPUSH source target`
-pub(super) fn rpoplpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn rpoplpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if !move_element(ctx, (args[1], End::Right), (args[2], End::Left))? {
         ctx.reply.null();
     }
@@ -238,7 +238,7 @@ pub(super) fn rpoplpush(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `LLEN key`
-pub(super) fn llen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn llen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().list(args[1])?.map_or(0, List::len);
     ctx.reply.integer(len as i64);
     Ok(Outcome::Done)

@@ -6,7 +6,7 @@ use holdfast_store::list::{End, List};
 
 use crate::commands::parse::{integer, integer_or, is_word, range};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing, answer_element};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_element};
 use crate::engine::keyspace::notify::EventClass;
 
 /// The index that a place means, negative ones from the end.
@@ -16,7 +16,7 @@ fn index(place: i64, len: usize) -> Option<usize> {
 }
 
 /// `LINDEX key place`
-pub(super) fn lindex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lindex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let Some(list) = keys.list(args[1])? else {
         reply.null();
@@ -31,7 +31,7 @@ pub(super) fn lindex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `LSET key place element`
-pub(super) fn lset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().list(args[1])?.ok_or(CommandError::NO_SUCH_KEY)?.len();
     let place = integer(args[2])?;
     let index = index(place, len).ok_or(CommandError::INDEX_OUT_OF_RANGE)?;
@@ -47,7 +47,7 @@ pub(super) fn lset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `LINSERT key BEFORE|AFTER pivot element`
-pub(super) fn linsert(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn linsert(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let behind = if is_word(args[2], "AFTER") {
         1
     } else if is_word(args[2], "BEFORE") {
@@ -74,7 +74,7 @@ pub(super) fn linsert(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `LRANGE key start end`
-pub(super) fn lrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (start, end) = (integer(args[2])?, integer(args[3])?);
     let (mut keys, reply) = ctx.split();
     let Some(list) = keys.list(args[1])? else {
@@ -88,7 +88,7 @@ pub(super) fn lrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `LTRIM key start end`
-pub(super) fn ltrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn ltrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (start, end) = (integer(args[2])?, integer(args[3])?);
     let trimmed = ctx.keys().change_list(args[1], Missing::Skip, |list, _| {
         let len = list.len();
@@ -109,7 +109,7 @@ pub(super) fn ltrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `LREM key count element`: all with a count of 0, from the end with a negative one.
-pub(super) fn lrem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lrem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let count = integer(args[2])?;
     let from = if count < 0 { End::Right } else { End::Left };
     let most = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
@@ -189,7 +189,7 @@ fn positive(arg: &[u8], text: &'static str) -> Result<usize, CommandError> {
 }
 
 /// `LPOS key element [RANK n] [COUNT n] [MAXLEN n]`
-pub(super) fn lpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let search = Search::parse(args.get(3..).unwrap_or_default())?;
     let (mut keys, reply) = ctx.split();
     let places = match keys.list(args[1])? {

@@ -10,7 +10,7 @@ use holdfast_store::{Limits, Value};
 
 use crate::commands::parse::{count_from_one, integer_or, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Whether a difference walks an input of `len` members once, instead of looking up each member of
@@ -84,7 +84,7 @@ fn combine(operation: Operation, sets: &[Option<&Set>], limits: &Limits) -> Set 
     result
 }
 
-fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> HandlerResult {
+fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> CommandResult {
     let limits = ctx.keys().limits();
     let sets = look_up(ctx, args.get(1..).unwrap_or_default())?;
     let result = combine(operation, &sets, &limits);
@@ -93,7 +93,7 @@ fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> Handle
     DONE
 }
 
-fn store(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> HandlerResult {
+fn store(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> CommandResult {
     let target = args[1];
     let limits = ctx.keys().limits();
     let sets = look_up(ctx, args.get(2..).unwrap_or_default())?;
@@ -112,32 +112,32 @@ fn store(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation) -> HandlerResu
 }
 
 /// `SINTER key...`
-pub(super) fn sinter(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sinter(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Operation::Intersection)
 }
 
 /// `SUNION key...`
-pub(super) fn sunion(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sunion(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Operation::Union)
 }
 
 /// `SDIFF key...`
-pub(super) fn sdiff(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sdiff(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Operation::Difference)
 }
 
 /// `SINTERSTORE target key...`
-pub(super) fn sinterstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sinterstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     store(ctx, args, Operation::Intersection)
 }
 
 /// `SUNIONSTORE target key...`
-pub(super) fn sunionstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sunionstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     store(ctx, args, Operation::Union)
 }
 
 /// `SDIFFSTORE target key...`
-pub(super) fn sdiffstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sdiffstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     store(ctx, args, Operation::Difference)
 }
 
@@ -166,7 +166,7 @@ pub(in crate::commands) fn counted_keys<'a>(
 }
 
 /// `SINTERCARD numkeys key... [LIMIT n]`
-pub(super) fn sintercard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sintercard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (keys, limit) = counted_keys(args.get(1..).unwrap_or_default())?;
     let sets = look_up(ctx, keys)?;
     let mut count = 0;

@@ -5,11 +5,11 @@ use holdfast_store::set::Set;
 
 use crate::commands::Ctx;
 use crate::commands::generic::scan::{ScanOptions, write_scan};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// `SADD key member...`
-pub(super) fn sadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let added = ctx.keys().change_set(args[1], Missing::Create, |set, limits| {
         args.iter().skip(2).filter(|member| set.insert(member, limits)).count()
     })?;
@@ -23,7 +23,7 @@ pub(super) fn sadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SREM key member...`
-pub(super) fn srem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn srem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let removed = ctx.keys().change_set(args[1], Missing::Skip, |set, _| {
         args.iter().skip(2).filter(|member| set.remove(member)).count()
     })?;
@@ -38,7 +38,7 @@ pub(super) fn srem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SMOVE source target member`
-pub(super) fn smove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn smove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (source, target, member) = (args[1], args[2], args[3]);
     let mut keys = ctx.keys();
     let Some(from) = keys.set_of(source)? else {
@@ -65,21 +65,21 @@ pub(super) fn smove(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SCARD key`
-pub(super) fn scard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn scard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().set_of(args[1])?.map_or(0, Set::len);
     ctx.reply.integer(len as i64);
     DONE
 }
 
 /// `SISMEMBER key member`
-pub(super) fn sismember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sismember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let contained = ctx.keys().set_of(args[1])?.is_some_and(|set| set.contains(args[2]));
     ctx.reply.integer(i64::from(contained));
     DONE
 }
 
 /// `SMISMEMBER key member...`
-pub(super) fn smismember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn smismember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let set = keys.set_of(args[1])?;
     reply.array(args.len() - 2);
@@ -90,7 +90,7 @@ pub(super) fn smismember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SMEMBERS key`
-pub(super) fn smembers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn smembers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let set = keys.set_of(args[1])?;
     reply.set(set.map_or(0, Set::len));
@@ -99,7 +99,7 @@ pub(super) fn smembers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT n]`
-pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = ScanOptions::parse_cursor(args[2])?;
     let mut keys = ctx.keys();
     let Some(set) = keys.set_of(args[1])? else {

@@ -6,14 +6,14 @@ use holdfast_store::set::Set;
 use crate::commands::parse::count;
 use crate::commands::sample::{distinct, wished};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Members in one SREM that replicas get.
 const SREM_MEMBERS_MAX: usize = 1024;
 
 /// `SPOP key [count]`
-pub(super) fn spop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn spop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let wanted = match args {
         [_, _] => None,
@@ -66,7 +66,7 @@ fn take(set: &mut Set, wanted: usize, random: &mut Random) -> Vec<Vec<u8>> {
 }
 
 /// Gives out the whole set; replicas delete the key.
-fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> HandlerResult {
+fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let set = keys.set_of(key)?;
     reply.set(set.map_or(0, Set::len));
@@ -80,7 +80,7 @@ fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> HandlerResult {
 }
 
 /// `SRANDMEMBER key [count]`
-pub(super) fn srandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn srandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wish = match args {
         [_, _] => None,
         [_, _, arg] => Some(wished(arg)?),

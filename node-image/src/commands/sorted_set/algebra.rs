@@ -15,7 +15,7 @@ use super::read::{open, write};
 use crate::commands::parse::{integer, integer_or, is_word};
 use crate::commands::set::algebra::is_walked;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -263,7 +263,7 @@ fn counted<'a>(ctx: &Ctx<'_>, args: Words<'a>) -> Result<(Words<'a>, Words<'a>),
     rest.split_at_checked(number as usize).ok_or(CommandError::SYNTAX)
 }
 
-fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation, answer: Answer) -> HandlerResult {
+fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation, answer: Answer) -> CommandResult {
     let first = if answer == Answer::Stored { 2 } else { 1 };
     let (keys, rest) = counted(ctx, args.get(first..).unwrap_or_default())?;
     let mut limits = ctx.keys().limits();
@@ -287,37 +287,37 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation, answer: Answer) 
 }
 
 /// `ZUNION numkeys key... [WEIGHTS w...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
-pub(super) fn zunion(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zunion(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Operation::Union, Answer::Members)
 }
 
 /// `ZINTER numkeys key... [WEIGHTS w...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
-pub(super) fn zinter(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zinter(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Operation::Intersection, Answer::Members)
 }
 
 /// `ZDIFF numkeys key... [WITHSCORES]`
-pub(super) fn zdiff(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zdiff(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Operation::Difference, Answer::Members)
 }
 
 /// `ZUNIONSTORE target numkeys key... [WEIGHTS w...] [AGGREGATE SUM|MIN|MAX]`
-pub(super) fn zunionstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zunionstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Operation::Union, Answer::Stored)
 }
 
 /// `ZINTERSTORE target numkeys key... [WEIGHTS w...] [AGGREGATE SUM|MIN|MAX]`
-pub(super) fn zinterstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zinterstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Operation::Intersection, Answer::Stored)
 }
 
 /// `ZDIFFSTORE target numkeys key...`
-pub(super) fn zdiffstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zdiffstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     run(ctx, args, Operation::Difference, Answer::Stored)
 }
 
 /// `ZINTERCARD numkeys key... [LIMIT n]`
-pub(super) fn zintercard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zintercard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (keys, rest) = counted(ctx, args.get(1..).unwrap_or_default())?;
     let inputs = look_up(ctx, keys)?;
     let options = Options::parse(rest, keys.len(), Operation::Intersection, Answer::Count)?;

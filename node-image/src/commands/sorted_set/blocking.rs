@@ -7,9 +7,9 @@ use super::pop::{End, PopMany, take};
 use crate::commands::blocking_list::wait;
 use crate::commands::parse::deadline_ms;
 use crate::commands::{CommandError, Ctx, Outcome};
-use crate::engine::keyspace::access::HandlerResult;
+use crate::engine::keyspace::access::CommandResult;
 
-fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
+fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> CommandResult {
     let (timeout, keys) = match args {
         [_, keys @ .., timeout] => (timeout, keys),
         _ => return Err(CommandError::SYNTAX),
@@ -35,17 +35,17 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
 }
 
 /// `BZPOPMIN key... timeout`
-pub(super) fn bzpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bzpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Min)
 }
 
 /// `BZPOPMAX key... timeout`
-pub(super) fn bzpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bzpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Max)
 }
 
 /// `BZMPOP timeout numkeys key... MIN|MAX [COUNT n]`
-pub(super) fn bzmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn bzmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wish = PopMany::parse(args.get(2..).unwrap_or_default())?;
     let deadline_ms = deadline_ms(args[1], ctx.now_ms)?;
     if wish.run(ctx)? { Ok(Outcome::Done) } else { wait(wish.keys, deadline_ms) }

@@ -8,7 +8,7 @@ use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::parse::{count, is_word, pop_many};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// An end of a sorted set.
@@ -82,7 +82,7 @@ pub(in crate::commands) fn take(
     Ok(taken)
 }
 
-fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
+fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> CommandResult {
     let key = args[1];
     let wanted = match args {
         [_, _] => None,
@@ -105,12 +105,12 @@ fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> HandlerResult {
 }
 
 /// `ZPOPMIN key [count]`
-pub(super) fn zpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zpopmin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Min)
 }
 
 /// `ZPOPMAX key [count]`
-pub(super) fn zpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     pop(ctx, args, End::Max)
 }
 
@@ -150,7 +150,7 @@ impl<'a> PopMany<'a> {
 }
 
 /// `ZMPOP numkeys key... MIN|MAX [COUNT n]`
-pub(super) fn zmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wish = PopMany::parse(args.get(1..).unwrap_or_default())?;
     if !wish.run(ctx)? {
         ctx.reply.null_array();

@@ -6,7 +6,7 @@ use super::bounds::{By, Part, Range};
 use super::read::{open, write};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Which words a command understands, and what it means without them.
@@ -88,7 +88,7 @@ impl<'a> Query<'a> {
     }
 }
 
-fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> HandlerResult {
+fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> CommandResult {
     let query = Query::parse(args.get(2..).unwrap_or_default(), dialect)?;
     let (mut keys, reply) = ctx.split();
     let Some(set) = keys.sorted_set(args[1])? else {
@@ -108,38 +108,38 @@ fn reply_with(ctx: &mut Ctx<'_>, args: &[&[u8]], dialect: Dialect) -> HandlerRes
 }
 
 /// `ZRANGE key min max [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`
-pub(super) fn zrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let dialect = Dialect { chooses: true, ..Dialect::fixed(By::Place, false) };
     reply_with(ctx, args, dialect)
 }
 
 /// `ZREVRANGE key start stop [WITHSCORES]`
-pub(super) fn zrevrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrevrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Dialect::fixed(By::Place, true))
 }
 
 /// `ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]`
-pub(super) fn zrangebyscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrangebyscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Dialect::fixed(By::Score, false))
 }
 
 /// `ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]`
-pub(super) fn zrevrangebyscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrevrangebyscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Dialect::fixed(By::Score, true))
 }
 
 /// `ZRANGEBYLEX key min max [LIMIT offset count]`
-pub(super) fn zrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Dialect::fixed(By::Name, false))
 }
 
 /// `ZREVRANGEBYLEX key max min [LIMIT offset count]`
-pub(super) fn zrevrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrevrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     reply_with(ctx, args, Dialect::fixed(By::Name, true))
 }
 
 /// `ZRANGESTORE target source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
-pub(super) fn zrangestore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrangestore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let dialect =
         Dialect { chooses: true, gives_scores: false, ..Dialect::fixed(By::Place, false) };
     let query = Query::parse(args.get(3..).unwrap_or_default(), dialect)?;
@@ -171,7 +171,7 @@ pub(in crate::commands) fn store(ctx: &mut Ctx<'_>, target: &[u8], result: Sorte
     ctx.reply.integer(len as i64);
 }
 
-fn count(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> HandlerResult {
+fn count(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> CommandResult {
     let range = Range::parse(by, args[2], args[3])?;
     let part = ctx.keys().sorted_set(args[1])?.map(|set| range.part(set, false));
     ctx.reply.integer(part.map_or(0, |(_, count)| count as i64));
@@ -179,16 +179,16 @@ fn count(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> HandlerResult {
 }
 
 /// `ZCOUNT key min max`
-pub(super) fn zcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     count(ctx, args, By::Score)
 }
 
 /// `ZLEXCOUNT key min max`
-pub(super) fn zlexcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zlexcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     count(ctx, args, By::Name)
 }
 
-fn remove(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> HandlerResult {
+fn remove(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> CommandResult {
     let range = Range::parse(by, args[2], args[3])?;
     let removed = ctx.keys().change_sorted_set(args[1], Missing::Skip, |set, _| {
         let (start, count) = range.part(set, false);
@@ -206,16 +206,16 @@ fn remove(ctx: &mut Ctx<'_>, args: &[&[u8]], by: By) -> HandlerResult {
 }
 
 /// `ZREMRANGEBYRANK key start stop`
-pub(super) fn zremrangebyrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zremrangebyrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     remove(ctx, args, By::Place)
 }
 
 /// `ZREMRANGEBYSCORE key min max`
-pub(super) fn zremrangebyscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zremrangebyscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     remove(ctx, args, By::Score)
 }
 
 /// `ZREMRANGEBYLEX key min max`
-pub(super) fn zremrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zremrangebylex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     remove(ctx, args, By::Name)
 }

@@ -8,7 +8,7 @@ use crate::commands::generic::scan::{ScanOptions, write_scan};
 use crate::commands::parse::is_word;
 use crate::commands::sample::{distinct, wished};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// Opens a reply of members: pairs are arrays of two in RESP3, and follow each other in RESP2.
 pub(in crate::commands) fn open(reply: &mut ReplyBuf, members: usize, with_scores: bool) {
@@ -33,7 +33,7 @@ pub(in crate::commands) fn write(
 }
 
 /// `ZCARD key`
-pub(super) fn zcard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zcard(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().sorted_set(args[1])?.map_or(0, SortedSet::len);
     ctx.reply.integer(len as i64);
     DONE
@@ -47,7 +47,7 @@ fn score_or_null(reply: &mut ReplyBuf, score: Option<f64>) {
 }
 
 /// `ZSCORE key member`
-pub(super) fn zscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let score = keys.sorted_set(args[1])?.and_then(|set| set.score(args[2]));
     score_or_null(reply, score);
@@ -55,7 +55,7 @@ pub(super) fn zscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `ZMSCORE key member...`
-pub(super) fn zmscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zmscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let set = keys.sorted_set(args[1])?;
     reply.array(args.len() - 2);
@@ -65,7 +65,7 @@ pub(super) fn zmscore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     DONE
 }
 
-fn rank(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> HandlerResult {
+fn rank(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> CommandResult {
     let with_score = match args.get(3..).unwrap_or_default() {
         [] => false,
         [word] if is_word(word, "WITHSCORE") => true,
@@ -94,17 +94,17 @@ fn rank(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> HandlerResult {
 }
 
 /// `ZRANK key member [WITHSCORE]`
-pub(super) fn zrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     rank(ctx, args, false)
 }
 
 /// `ZREVRANK key member [WITHSCORE]`
-pub(super) fn zrevrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrevrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     rank(ctx, args, true)
 }
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
-pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let wish = args.get(2).map(|arg| wished(arg)).transpose()?;
     let with_scores = match args.get(3..).unwrap_or_default() {
         [] => false,
@@ -151,7 +151,7 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT n] [NOSCORES]`
-pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let cursor = ScanOptions::parse_cursor(args[2])?;
     let mut keys = ctx.keys();
     let Some(set) = keys.sorted_set(args[1])? else {

@@ -4,7 +4,7 @@ use holdfast_store::float;
 use holdfast_store::sorted_set::SortedSet;
 
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 const NOT_A_NUMBER: CommandError = CommandError::new("ERR resulting score is not a number (NaN)");
@@ -132,7 +132,7 @@ pub(in crate::commands) fn set_scores(
     tally.unwrap_or_else(|| Ok(Tally::default()))
 }
 
-fn add(ctx: &mut Ctx<'_>, args: &[&[u8]], conditions: Conditions, first: usize) -> HandlerResult {
+fn add(ctx: &mut Ctx<'_>, args: &[&[u8]], conditions: Conditions, first: usize) -> CommandResult {
     let (pairs, rest) = args.get(first..).unwrap_or_default().as_chunks::<2>();
     if pairs.is_empty() || !rest.is_empty() {
         return Err(CommandError::SYNTAX);
@@ -159,18 +159,18 @@ fn add(ctx: &mut Ctx<'_>, args: &[&[u8]], conditions: Conditions, first: usize) 
 }
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member...`
-pub(super) fn zadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (conditions, pairs) = Conditions::parse(args.get(2..).unwrap_or_default());
     add(ctx, args, conditions, pairs + 2)
 }
 
 /// `ZINCRBY key amount member`
-pub(super) fn zincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zincrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     add(ctx, args, Conditions { add: true, ..Conditions::default() }, 2)
 }
 
 /// `ZREM key member...`
-pub(super) fn zrem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn zrem(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let remove = |set: &mut SortedSet| {
         args.iter().skip(2).filter(|member| set.remove(member).is_some()).count()
     };

@@ -11,7 +11,7 @@ use holdfast_store::stream::{ENTRY_BYTES_MAX, Stream, StreamId, Trim};
 use super::ids::{self, NewId};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, Origin};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// How a stream is trimmed.
@@ -202,7 +202,7 @@ fn made_exact<'a>(args: &[&'a [u8]], trim: Option<Wish>, exact: String) -> Vec<C
 }
 
 /// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] n [LIMIT n]] *|id field value...`
-pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let options = Options::parse(ctx, args, true)?;
     let arity = || CommandError::wrong_arity(ctx.command.name);
@@ -258,7 +258,7 @@ pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `XTRIM key MAXLEN|MINID [=|~] n [LIMIT n]`
-pub(super) fn xtrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xtrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let Some(wish) = Options::parse(ctx, args, false)?.trim else {
         return Err(CommandError::SYNTAX);

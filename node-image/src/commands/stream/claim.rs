@@ -12,7 +12,7 @@ use super::ids;
 use super::propagate::Claims;
 use crate::commands::parse::{integer_or, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// XAUTOCLAIM looks at so many entries for each one that it may claim.
@@ -121,7 +121,7 @@ fn has_group(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<(), CommandError> {
 
 /// `XCLAIM key group consumer min-idle id... [IDLE ms] [TIME ms] [RETRYCOUNT n] [FORCE] [JUSTID]
 /// [LASTID id]`
-pub(super) fn xclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, consumer, now_ms) = (args[1], args[2], args[3], ctx.now_ms);
     has_group(ctx, args)?;
     let options = Options::parse(args, now_ms)?;
@@ -238,7 +238,7 @@ impl AutoOptions {
 }
 
 /// `XAUTOCLAIM key group consumer min-idle start [COUNT n] [JUSTID]`
-pub(super) fn xautoclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xautoclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, consumer, now_ms) = (args[1], args[2], args[3], ctx.now_ms);
     let options = AutoOptions::parse(args)?;
     has_group(ctx, args)?;

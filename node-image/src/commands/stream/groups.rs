@@ -8,7 +8,7 @@ use super::range::id_list;
 use crate::commands::client::write_help;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 const HELP: &[&str] = &[
@@ -28,7 +28,7 @@ const HELP: &[&str] = &[
 ];
 
 /// `XGROUP HELP`
-pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     write_help(ctx, HELP)
 }
 
@@ -96,7 +96,7 @@ fn newest(stream: Option<&Stream>, arg: &[u8]) -> Option<StreamId> {
 }
 
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]`
-pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name) = (args[2], args[3]);
     let options = Options::parse(args, true)?;
     if !options.makes_stream {
@@ -128,7 +128,7 @@ pub(super) fn create(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `XGROUP SETID key group id|$ [ENTRIESREAD n]`
-pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name) = (args[2], args[3]);
     let options = Options::parse(args, false)?;
     check(ctx, args, true)?;
@@ -151,7 +151,7 @@ pub(super) fn set_id(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `XGROUP DESTROY key group`
-pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name) = (args[2], args[3]);
     check(ctx, args, false)?;
     let gone = ctx.keys().change_stream(key, Missing::Skip, |s, _| s.groups.remove(name))?;
@@ -163,7 +163,7 @@ pub(super) fn destroy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `XGROUP CREATECONSUMER key group consumer`
-pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, consumer, now_ms) = (args[2], args[3], args[4], ctx.now_ms);
     check(ctx, args, true)?;
     let added = ctx.keys().change_stream(key, Missing::Skip, |stream, _| {
@@ -178,7 +178,7 @@ pub(super) fn create_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResul
 }
 
 /// `XGROUP DELCONSUMER key group consumer`
-pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, consumer) = (args[2], args[3], args[4]);
     check(ctx, args, true)?;
     let pending = ctx.keys().change_stream(key, Missing::Skip, |stream, _| {
@@ -193,7 +193,7 @@ pub(super) fn delete_consumer(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResul
 }
 
 /// `XACK key group id...`
-pub(super) fn xack(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xack(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name) = (args[1], args[2]);
     if ctx.keys().stream(key)?.is_none_or(|stream| stream.groups.get(name).is_none()) {
         ctx.reply.integer(0);

@@ -7,7 +7,7 @@ use super::access::{no_such_group, write_entry, write_id};
 use crate::commands::client::write_help;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 const HELP: &[&str] = &[
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -25,7 +25,7 @@ const HELP: &[&str] = &[
 const FULL_COUNT: usize = 10;
 
 /// `XINFO HELP`
-pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> HandlerResult {
+pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     write_help(ctx, HELP)
 }
 
@@ -50,7 +50,7 @@ fn write_entries_read(reply: &mut ReplyBuf, group: &Group) {
 }
 
 /// `XINFO GROUPS key`
-pub(super) fn groups(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn groups(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(args[2])?.ok_or(CommandError::NO_SUCH_KEY)?;
     reply.array(stream.groups.len());
@@ -73,7 +73,7 @@ pub(super) fn groups(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `XINFO CONSUMERS key group`
-pub(super) fn consumers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn consumers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, now_ms) = (args[2], args[3], ctx.now_ms);
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(key)?.ok_or(CommandError::NO_SUCH_KEY)?;
@@ -117,7 +117,7 @@ fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, CommandError> {
 }
 
 /// `XINFO STREAM key [FULL [COUNT n]]`
-pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(args[2])?.ok_or(CommandError::NO_SUCH_KEY)?;
     let full = parse_full(args)?;

@@ -8,7 +8,7 @@ use super::ids;
 use super::range::entry_count;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// Which entries are listed.
 struct Filter<'a> {
@@ -98,7 +98,7 @@ fn summarise(group: &Group, reply: &mut ReplyBuf) {
 }
 
 /// `XPENDING key group [[IDLE ms] start end count [consumer]]`
-pub(super) fn xpending(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xpending(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, now_ms) = (args[1], args[2], ctx.now_ms);
     if args.len() != 3 && !(6..=9).contains(&args.len()) {
         return Err(CommandError::SYNTAX);

@@ -7,11 +7,11 @@ use super::access::write_entry;
 use super::ids;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// `XLEN key`
-pub(super) fn xlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().stream(args[1])?.map_or(0, |stream| stream.log.len());
     ctx.reply.integer(len as i64);
     DONE
@@ -46,7 +46,7 @@ fn write_range(
     reply.array_at(mark, written);
 }
 
-fn list(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> HandlerResult {
+fn list(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> CommandResult {
     let (start, end) = if backwards { (args[3], args[2]) } else { (args[2], args[3]) };
     let range = (ids::start(start)?, ids::end(end)?);
     let mut count = None;
@@ -72,12 +72,12 @@ fn list(ctx: &mut Ctx<'_>, args: &[&[u8]], backwards: bool) -> HandlerResult {
 }
 
 /// `XRANGE key start end [COUNT n]`
-pub(super) fn xrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     list(ctx, args, false)
 }
 
 /// `XREVRANGE key end start [COUNT n]`
-pub(super) fn xrevrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xrevrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     list(ctx, args, true)
 }
 
@@ -87,7 +87,7 @@ pub(super) fn id_list(args: &[&[u8]]) -> Result<Vec<StreamId>, CommandError> {
 }
 
 /// `XDEL key id...`
-pub(super) fn xdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     if ctx.keys().stream(key)?.is_none() {
         ctx.reply.integer(0);
@@ -160,7 +160,7 @@ impl Position {
 }
 
 /// `XSETID key last-id [ENTRIESADDED n] [MAXDELETEDID id]`
-pub(super) fn xsetid(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xsetid(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let position = Position::parse(args.get(2..).unwrap_or_default())?;
     let stream = ctx.keys().stream(key)?.map(|stream| position.check(stream));

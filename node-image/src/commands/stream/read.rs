@@ -13,7 +13,7 @@ use super::propagate::Claims;
 use super::range::entry_count;
 use crate::commands::parse::{integer_or, is_word};
 use crate::commands::{Block, CommandError, Ctx, Outcome, TimeoutReply};
-use crate::engine::keyspace::access::{DONE, HandlerResult, Missing};
+use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
 /// A client that waited and gave no COUNT gets no more at once.
@@ -178,16 +178,16 @@ const GROUP_GONE: CommandError =
     CommandError::new("NOGROUP the consumer group this client was blocked on no longer exists");
 
 /// `XREAD [COUNT n] [BLOCK ms] STREAMS key... id...`
-pub(super) fn xread(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xread(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     read(ctx, args, false)
 }
 
 /// `XREADGROUP GROUP group consumer [COUNT n] [BLOCK ms] [NOACK] STREAMS key... id...`
-pub(super) fn xreadgroup(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn xreadgroup(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     read(ctx, args, true)
 }
 
-fn read(ctx: &mut Ctx<'_>, args: &[&[u8]], in_group: bool) -> HandlerResult {
+fn read(ctx: &mut Ctx<'_>, args: &[&[u8]], in_group: bool) -> CommandResult {
     let wish = Wish::parse(ctx, args, in_group)?;
     let places = wish.places(ctx)?;
     let default = if ctx.woken { WOKEN_COUNT } else { usize::MAX };

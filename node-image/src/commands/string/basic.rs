@@ -8,7 +8,7 @@ use holdfast_store::number::IntText;
 
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
-use crate::engine::keyspace::access::{DONE, HandlerResult, answer_text};
+use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
 use crate::engine::keyspace::notify::EventClass;
 
 /// What an option says about the expiry.
@@ -138,7 +138,7 @@ pub(super) fn set_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> 
 }
 
 /// `SET key value [NX|XX|IFEQ old] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
-pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, value) = (args[1], args[2]);
     let options = SetOptions::parse(args, 3)?;
     let expiry_ms = match options.expiry {
@@ -182,7 +182,7 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SETNX key value`
-pub(super) fn setnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn setnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let new = !ctx.keys().contains(args[1]);
     if new {
         store_string(ctx, args[1], args[2], None);
@@ -192,7 +192,7 @@ pub(super) fn setnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SETEX key seconds value`
-pub(super) fn setex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn setex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let at_ms = ExpiryOption::EX.at_ms(args[2], ctx.now_ms, "setex")?;
     store_string(ctx, args[1], args[3], Some(at_ms));
     ctx.reply.ok();
@@ -200,7 +200,7 @@ pub(super) fn setex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `PSETEX key milliseconds value`
-pub(super) fn psetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn psetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let at_ms = ExpiryOption::PX.at_ms(args[2], ctx.now_ms, "psetex")?;
     store_string(ctx, args[1], args[3], Some(at_ms));
     ctx.reply.ok();
@@ -208,7 +208,7 @@ pub(super) fn psetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GET key`
-pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     match keys.text(args[1])? {
         Some(text) => answer_text(reply, &text),
@@ -218,14 +218,14 @@ pub(super) fn get(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GETSET key value`
-pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     get(ctx, args)?;
     store_string(ctx, args[1], args[2], None);
     DONE
 }
 
 /// `GETDEL key`
-pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     get(ctx, args)?;
     if ctx.keys().remove(key) {
@@ -237,7 +237,7 @@ pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]`
-pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let mut expiry = Expiry::Unsaid;
     let mut at = 2;
@@ -286,7 +286,7 @@ pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `MGET key...`: what is no string is answered like what is not there.
-pub(super) fn mget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn mget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     reply.array(args.len() - 1);
     for key in args.iter().skip(1) {
@@ -320,7 +320,7 @@ fn set_pairs<'a>(ctx: &mut Ctx<'_>, pairs: impl Iterator<Item = (&'a [u8], &'a [
 }
 
 /// `MSET key value [key value...]`
-pub(super) fn mset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn mset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let pairs = pairs(ctx, args)?;
     set_pairs(ctx, pairs);
     ctx.effect_verbatim();
@@ -329,7 +329,7 @@ pub(super) fn mset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `MSETNX key value [key value...]`: all of them, or none.
-pub(super) fn msetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn msetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     for (key, _) in pairs(ctx, args)? {
         if ctx.keys().contains(key) {
             ctx.reply.integer(0);
@@ -344,7 +344,7 @@ pub(super) fn msetnx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `STRLEN key`
-pub(super) fn strlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn strlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len = ctx.keys().string(args[1])?.map_or(0, StringValue::len);
     ctx.reply.integer(len as i64);
     DONE

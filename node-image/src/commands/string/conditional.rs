@@ -7,11 +7,11 @@ use holdfast_store::number::parse_i64;
 use super::basic::{Expiry, ExpiryOption, store_keeping_expiry, store_string};
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// `DELIFEQ key value`
-pub(super) fn delifeq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn delifeq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let equal = ctx.keys().text(key)?.is_some_and(|text| *text == *args[2]);
     if equal {
@@ -59,7 +59,7 @@ impl Options {
 }
 
 /// `MSETEX numkeys key value... [NX|XX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`: all of them, or none.
-pub(super) fn msetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn msetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     const NUMKEYS: CommandError = CommandError::new("ERR invalid numkeys value or out of range");
     let number = parse_i64(args[1]).and_then(|number| i32::try_from(number).ok());
     let number = usize::try_from(number.unwrap_or(0)).unwrap_or(0);

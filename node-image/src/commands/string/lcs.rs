@@ -9,7 +9,7 @@ use holdfast_wire::resp::ReplyBuf;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 
 #[derive(Debug, Default)]
 struct Options {
@@ -107,7 +107,7 @@ impl Lengths {
 }
 
 /// `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]`
-pub(super) fn lcs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn lcs(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut texts = Vec::with_capacity(2);
     for key in [args[1], args[2]] {
         texts.push(match ctx.keys().value(key) {

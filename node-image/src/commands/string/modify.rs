@@ -7,7 +7,7 @@ use holdfast_store::string::Text;
 use crate::commands::parse::{integer, range};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
-use crate::engine::keyspace::access::{DONE, HandlerResult};
+use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 
 /// Refuses a string that would be longer than a request may be.
@@ -21,7 +21,7 @@ fn check_len(ctx: &Ctx<'_>, len: usize) -> Result<(), CommandError> {
 }
 
 /// `APPEND key value`
-pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, more) = (args[1], args[2]);
     let len = match ctx.keys().string(key)? {
         Some(string) => string.len(),
@@ -40,7 +40,7 @@ pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `SETRANGE key offset value`
-pub(super) fn setrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn setrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, value) = (args[1], args[3]);
     let offset = usize::try_from(integer(args[2])?)
         .map_err(|_| CommandError::new("ERR offset is out of range"))?;
@@ -65,7 +65,7 @@ pub(super) fn setrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
 }
 
 /// `GETRANGE key start end`, and its older name `SUBSTR`
-pub(super) fn getrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn getrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (start, end) = (integer(args[2])?, integer(args[3])?);
     let (mut keys, reply) = ctx.split();
     let Some(string) = keys.string(args[1])? else {
@@ -84,7 +84,7 @@ pub(super) fn getrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
     DONE
 }
 
-fn add(ctx: &mut Ctx<'_>, key: &[u8], amount: i64) -> HandlerResult {
+fn add(ctx: &mut Ctx<'_>, key: &[u8], amount: i64) -> CommandResult {
     const OVERFLOW: CommandError = CommandError::new("ERR increment or decrement would overflow");
     let sum = ctx.keys().change_number(key, |old| old.checked_add(amount).ok_or(OVERFLOW))?;
     ctx.changed_by(EventClass::String, "incrby", key);
@@ -93,30 +93,30 @@ fn add(ctx: &mut Ctx<'_>, key: &[u8], amount: i64) -> HandlerResult {
 }
 
 /// `INCR key`
-pub(super) fn incr(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn incr(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     add(ctx, args[1], 1)
 }
 
 /// `DECR key`
-pub(super) fn decr(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn decr(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     add(ctx, args[1], -1)
 }
 
 /// `INCRBY key amount`
-pub(super) fn incrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn incrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let amount = integer(args[2])?;
     add(ctx, args[1], amount)
 }
 
 /// `DECRBY key amount`
-pub(super) fn decrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn decrby(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let amount = integer(args[2])?;
     let negated = amount.checked_neg().ok_or(CommandError::new("ERR decrement would overflow"))?;
     add(ctx, args[1], negated)
 }
 
 /// `INCRBYFLOAT key amount`; replicas get the digits of the sum.
-pub(super) fn incrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> HandlerResult {
+pub(super) fn incrbyfloat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let sum = match ctx.keys().string(key)? {
         Some(string) => float::add(&string.text(), args[2]),

@@ -18,10 +18,10 @@ use crate::engine::dispatch::context::{Ctx, Outcome};
 use crate::messages::reply::CommandError;
 
 /// How a handler ends.
-pub(crate) type HandlerResult = Result<Outcome, CommandError>;
+pub(crate) type CommandResult = Result<Outcome, CommandError>;
 
 /// The usual end: the reply is written.
-pub(crate) const DONE: HandlerResult = Ok(Outcome::Done);
+pub(crate) const DONE: CommandResult = Ok(Outcome::Done);
 
 /// What a change does without a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,6 @@
 //!      │                                                     └─ +FULLRESYNC ─> Receiving ─┘
 //!      └──────────────── any error, silence, the other side closes
 //! ```
-//!
 //! Each attempt resumes from this node's offset. A transaction cut off by a break stays queued.
 
 use std::collections::VecDeque;
