@@ -219,14 +219,13 @@ pub fn validate_partially(
 ) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let mut faults = Faults::default();
     violated_rules(object, None).for_each(|rule| faults.add(rule.path, rule.message));
-    let spec = &object.spec;
+    let (spec, uid) = (&object.spec, object.metadata.uid.clone().unwrap_or_default());
     check_counts(spec, &mut faults);
     let storage = sizes::storage(spec, &mut faults);
     let [requests, limits] = resources("spec.resources", &spec.resources, &mut faults);
     let max_memory_bytes = sizes::max_memory(spec, &limits, &mut faults);
     check_users(&spec.auth.users, &mut faults);
     pod_template::check(&spec.pod_template, &mut faults);
-    let uid = object.metadata.uid.clone().unwrap_or_default();
     let open_image = DefaultImage::of(object, defaults);
     let cluster = ValidatedCluster {
         name: object.metadata.name.clone().unwrap_or_default(),

@@ -222,15 +222,11 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             vec![command(on, &["CLUSTER", "MEET", &other.ip, &port, &bus_port])]
         }
         Step::Forget { on, node_id } | Step::GiveUp { on, node_id, .. } => {
-            vec![command_or(
-                on,
-                &["CLUSTER", "FORGET", &node_id.to_string()],
-                &["ERR Unknown node"],
-            )]
+            let id = node_id.to_string();
+            vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
         Step::SetConfigEpoch { on, epoch } => {
-            // It only spares the nodes to settle it among themselves, as they do once they have
-            // met; and another node may meet this one at the very moment.
+            // Only a shortcut: nodes that have met, as these may just have, settle it themselves.
             let is_late = &[
                 "ERR The user can assign a config epoch only",
                 "ERR Node config epoch is already",
@@ -264,8 +260,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         }
         Step::MigrateSlots { source, target, slots } => {
             let target = ["NODE".to_owned(), target.to_string()];
-            let mut words = vec!["SLOTSRANGE".to_owned()];
-            words.extend(bounds(slots));
+            let words = ["SLOTSRANGE".to_owned()].into_iter().chain(bounds(slots)).collect();
             vec![command_of(source, ["CLUSTER", "MIGRATESLOTS"], words, target)]
         }
         Step::RepairSlots { on, slots, action } => repair(on, slots, *action),

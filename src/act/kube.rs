@@ -37,7 +37,7 @@ pub(super) async fn perform(
     observation: &Observation,
     effect: &Effect,
 ) -> Result<(), ActError> {
-    let key = &observation.key;
+    let (key, cluster) = (&observation.key, &observation.object);
     let what = || effect.in_prose();
     match effect {
         Effect::Apply(object) => apply_rendered(ctx, key, object, &what).await,
@@ -45,7 +45,7 @@ pub(super) async fn perform(
             let manifest = serde_json::json!({
                 "apiVersion": RedisCluster::api_version(&()),
                 "kind": RedisCluster::kind(&()),
-                "metadata": { "name": key.name, "uid": observation.object.uid() },
+                "metadata": { "name": key.name, "uid": cluster.uid() },
                 "status": status,
             });
             let resource = ApiResource::erase::<RedisCluster>(&());
@@ -69,12 +69,10 @@ pub(super) async fn perform(
             create_secret(ctx, observation, key, *purpose, &what).await
         }
         Effect::Owner { kind, name, uid, is_owned } => {
-            let owners =
-                is_owned.then(|| owners(&key.name, &observation.object.uid().unwrap_or_default()));
+            let owners = is_owned.then(|| owners(&key.name, &cluster.uid().unwrap_or_default()));
             let mut patch = serde_json::json!({"metadata": ownership_patch(owners)});
             patch["metadata"]["uid"] = uid.as_str().into();
-            let api: Api<DynamicObject> =
-                Api::namespaced_with(ctx.client.clone(), &key.namespace, &kind.resource());
+            let api = Api::namespaced_with(ctx.client.clone(), &key.namespace, &kind.resource());
             let patched = within(&what, api.patch(name, &merging(), &Patch::Merge(&patch))).await?;
             update_cache(ctx, key, *kind, patched);
             Ok(())
@@ -84,8 +82,7 @@ pub(super) async fn perform(
                 "metadata": { "uid": uid },
                 "spec": { "resources": { "requests": { "storage": size } } },
             });
-            let api: Api<PersistentVolumeClaim> =
-                Api::namespaced(ctx.client.clone(), &key.namespace);
+            let api = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), &key.namespace);
             let grown = within(&what, api.patch(claim, &merging(), &Patch::Merge(&patch))).await?;
             ctx.shelves.volumes.put(key, grown);
             Ok(())
@@ -100,7 +97,7 @@ pub(super) async fn perform(
             patch_metadata(ctx, observation, key, annotations, &what).await
         }
         Effect::Publish(note) => {
-            within(&what, ctx.events.publish(&ctx.client, &observation.object, note)).await
+            within(&what, ctx.events.publish(&ctx.client, cluster, note)).await
         }
         Effect::Order(_) => Ok(()),
     }
