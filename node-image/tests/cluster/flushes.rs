@@ -1,6 +1,6 @@
 //! FLUSHALL while slots are on their way: it flushes the node that was asked, nothing comes back.
 
-use crate::handover::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
+use crate::atomic_migration::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
 use crate::nodes::{Cluster, until};
 
 /// Keys in slots of the last node.

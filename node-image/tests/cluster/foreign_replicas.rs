@@ -1,6 +1,6 @@
 //! A PSYNC client that is no member of the shard changes none of the safeguards of a slot move.
 
-use crate::handover::{EXTRA, job, order, wait_job};
+use crate::atomic_migration::{EXTRA, job, order, wait_job};
 use crate::nodes::{Cluster, Server, until};
 
 const SETTINGS: &[&str] = &["--cluster-node-timeout", "60000", "--repl-diskless-sync-delay", "0"];

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::atomic_migration::{EXTRA, job, order, wait_job};
 use crate::client::{Connection, text};
-use crate::handover::{EXTRA, job, order, wait_job};
 use crate::nodes::{Cluster, Server, until};
 
 /// Loads a library whose only function gives `answer`.

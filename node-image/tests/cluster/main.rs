@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod atomic_migration;
 mod client;
 mod external;
 mod failover;
@@ -9,22 +10,21 @@ mod flushes;
 mod foreign_replicas;
 mod formation;
 mod functions;
-mod garbage;
-mod handover;
-mod healing;
 mod leases;
-mod long_moves;
 mod migration;
-mod next_life;
+mod migration_failover;
+mod mixed_clusters;
 mod nodes;
 mod open_slots;
 mod passwords;
 mod pubsub;
-mod rolling;
+mod random_input;
+mod restart;
+mod rolling_restart;
 mod scan;
-mod secured;
+mod self_repair;
 mod shutdown;
+mod slow_migration;
 mod stale_clients;
-mod stock;
-mod strangers;
-mod successors;
+mod stale_volume;
+mod tls;

@@ -1,7 +1,7 @@
 //! Clients that wait for, cache or watch keys hear when the slot of those keys leaves the node.
 
+use crate::atomic_migration::EXTRA;
 use crate::client::Connection;
-use crate::handover::EXTRA;
 use crate::migration::wait_job;
 use crate::nodes::{Cluster, Server, until};
 

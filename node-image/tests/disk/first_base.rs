@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::servers::{Connection, Server, content, fill, until, wait_equal};
-use super::traced::{CALLS, Faulty, require_strace};
+use super::strace::{CALLS, Faulty, require_strace};
 
 const ALWAYS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 

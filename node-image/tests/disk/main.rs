@@ -4,22 +4,22 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 mod aof;
-mod bounded;
+mod aof_toggle;
+mod backpressure;
 mod check;
 mod crash_points;
+mod data_marker;
 mod failover;
 mod faulty_disk;
 mod first_base;
+mod fsync_policy;
 mod full_volume;
 mod functions;
-mod held_replies;
-mod lame;
-mod lookups;
 mod replication;
 mod restart;
 mod servers;
+mod slow_dns;
 mod snapshot;
+mod strace;
 mod streams;
-mod switched;
-mod traced;
-mod turns;
+mod sync_latency;

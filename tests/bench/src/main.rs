@@ -14,20 +14,20 @@
 //! Figures are medians over the runs. A command that a server does not know is shown as missing.
 //! Not known here: what a good figure is; docs/development/benchmarks.md keeps them.
 
+mod cgroup;
 mod churn;
 mod client;
-mod confined;
 mod crowd;
+mod fixed_rate;
 mod growth;
 mod latency;
 mod load;
 mod memory;
-mod pace;
+mod peak_memory;
+mod persistence;
 mod report;
-mod saving;
 mod servers;
 mod sweep;
-mod together;
 mod workloads;
 
 use std::path::PathBuf;
@@ -138,7 +138,10 @@ fn main() -> Result<(), Failure> {
     }
     if let Some(gigabytes) = args.together {
         let [ours, _] = args.programs();
-        return together::measure(&Program { core: None, cluster: true, ..ours }, gigabytes * 1e9);
+        return peak_memory::measure(
+            &Program { core: None, cluster: true, ..ours },
+            gigabytes * 1e9,
+        );
     }
     if args.crowd {
         for program in args.programs() {
@@ -151,7 +154,7 @@ fn main() -> Result<(), Failure> {
         let both = args.programs().into_iter().zip([args.runs, args.peer_runs]);
         return both.filter(|(_, runs)| *runs > 0).try_for_each(|(program, runs)| {
             let program = Program { core: None, cluster: false, ..program };
-            saving::measure(
+            persistence::measure(
                 &program,
                 gigabytes * 1e9,
                 runs,
@@ -252,7 +255,7 @@ fn measure_pace(
     rate: f64,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let run = |server: &Server, shape| pace::run(server, workload, keys, shape, rate);
+    let run = |server: &Server, shape| fixed_rate::run(server, workload, keys, shape, rate);
     report.pace(&workload.name, rate, &by_turns(args, workload, keys, run)?);
     Ok(())
 }

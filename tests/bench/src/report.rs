@@ -5,9 +5,9 @@
 
 use serde_json::{Value, json};
 
+use crate::fixed_rate::Paced;
 use crate::load::Run;
 use crate::memory::Bytes;
-use crate::pace::Paced;
 use crate::sweep::{Costs, SIZES, Verdict};
 
 /// All figures so far.

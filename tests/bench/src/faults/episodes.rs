@@ -13,10 +13,10 @@ use holdfast_wire::slot::key_slot;
 use rustix::process::Signal;
 
 use crate::Failure;
-use crate::ledger::{self, Verdict};
-use crate::marks::{Marks, Moments};
+use crate::log_times::{Marks, Moments};
 use crate::network::{self, Way};
 use crate::nodes::{BORDERS, Cluster, SHARDS, Server};
+use crate::verify::{self, Verdict};
 use crate::writers::{Seen, Writer};
 
 /// Load before the fault. A primary that was elected in the last episode grants no leases for its
@@ -166,7 +166,7 @@ pub fn settle(cluster: &Cluster, number: usize, seen: Vec<Seen>) -> Result<Verdi
         let (primary, _) = cluster.roles(shard)?;
         let Some(primary) = cluster.servers.get(primary) else { continue };
         let key = key_of(shard, number);
-        let verdict = ledger::judge(&ledger::read_list(primary, &key)?, seen);
+        let verdict = verify::judge(&verify::read_list(primary, &key)?, seen);
         total.acknowledged += verdict.acknowledged;
         total.lost += verdict.lost;
         total.lost_span = total.lost_span.max(verdict.lost_span);

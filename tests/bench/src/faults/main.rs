@@ -11,18 +11,18 @@
 //! ones, and when failure and election were in the logs. Needs root, `unshare`, `setpriv`, `ip` and
 //! `nft`. Not known here: what a good figure is; docs/development/benchmarks.md keeps them.
 
-mod alarms;
 mod client;
-mod deaths;
 mod episodes;
-mod journey;
-mod ledger;
-mod many;
-mod marks;
-mod moving;
+mod false_alarms;
+mod large_cluster;
+mod log_times;
+mod migration_crashes;
+mod migration_load;
 mod network;
 mod nodes;
 mod report;
+mod server_swap;
+mod verify;
 mod writers;
 
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ struct Args {
     /// Instead of faults: what looks like a dead primary and is none. Fails when somebody took
     /// over.
     #[arg(long, value_enum, value_delimiter = ',')]
-    alarm: Vec<alarms::Alarm>,
+    alarm: Vec<false_alarms::Alarm>,
     /// How long the link of `--alarm flap` comes and goes.
     #[arg(long, default_value_t = 10)]
     flap_minutes: u64,
@@ -139,7 +139,7 @@ fn run() -> Result<ExitCode, Failure> {
     if args.deaths {
         let mut cluster =
             Cluster::form(&program("holdfast", &args.ours, &["--enable-debug-command", "yes"]))?;
-        deaths::run(&mut cluster)?;
+        migration_crashes::run(&mut cluster)?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut programs = vec![(program("holdfast", &args.ours, &[]), args.episodes)];
@@ -153,7 +153,7 @@ fn run() -> Result<ExitCode, Failure> {
     let mut report = Report::default();
     for (program, episodes) in &programs {
         match args.nodes {
-            Some(count) => many::run(program, count)?,
+            Some(count) => large_cluster::run(program, count)?,
             None if args.moving => move_slots(program, *episodes, args.large)?,
             None => suffer(&args, [program, program], *episodes, &mut report)?,
         }
@@ -165,9 +165,9 @@ fn run() -> Result<ExitCode, Failure> {
 fn move_slots(program: &Rc<Program>, moves: usize, fields: usize) -> Result<(), Failure> {
     println!("{}: {}", program.name, program.version()?);
     let cluster = Cluster::form(program)?;
-    moving::fill(&cluster, fields)?;
-    let moves = (0..moves).map(|number| moving::run(&cluster, number));
-    moving::show(&program.name, &moves.collect::<Result<Vec<_>, _>>()?);
+    migration_load::fill(&cluster, fields)?;
+    let moves = (0..moves).map(|number| migration_load::run(&cluster, number));
+    migration_load::show(&program.name, &moves.collect::<Result<Vec<_>, _>>()?);
     Ok(())
 }
 
@@ -179,8 +179,9 @@ fn sound(args: &Args, programs: &[(Rc<Program>, usize)]) -> Result<ExitCode, Fai
         println!("{}: {}", program.name, program.version()?);
         for alarm in &args.alarm {
             let mut cluster = Cluster::form(program)?;
-            let outcome = alarms::run(&mut cluster, program, *alarm, flapping)?;
-            is_calm &= alarms::show(&program.name, *alarm, &outcome) || program.name != "holdfast";
+            let outcome = false_alarms::run(&mut cluster, program, *alarm, flapping)?;
+            is_calm &=
+                false_alarms::show(&program.name, *alarm, &outcome) || program.name != "holdfast";
         }
     }
     Ok(if is_calm { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -216,7 +217,7 @@ fn there_and_back(peer: &Rc<Program>, ours: &Rc<Program>) -> Result<(), Failure>
     println!("{}: {}", peer.name, peer.version()?);
     let mut cluster = Cluster::form(peer)?;
     for (number, to) in [ours, peer].into_iter().enumerate() {
-        let arrival = journey::travel(&mut cluster, to, number)?;
+        let arrival = server_swap::travel(&mut cluster, to, number)?;
         println!(
             "to {}: {} writes acknowledged, {} lost, {} wrong; longest silence of each shard {:.0?}",
             to.name,

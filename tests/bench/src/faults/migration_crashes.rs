@@ -22,10 +22,10 @@ use rustix::process::Signal;
 use crate::Failure;
 use crate::client::{connect, text};
 use crate::episodes::beside;
-use crate::journey::wait;
-use crate::ledger::{self, Verdict};
-use crate::moving::{MOVING, names};
+use crate::migration_load::{MOVING, names};
 use crate::nodes::{Cluster, SHARDS};
+use crate::server_swap::wait;
+use crate::verify::{self, Verdict};
 use crate::writers::{Seen, Writer};
 
 /// Keys in the moving slots.
@@ -188,7 +188,7 @@ fn one(
     let took = began.elapsed();
     let seen: Vec<Seen> = writers.into_iter().map(Writer::end).collect();
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
-    let verdict = ledger::judge(&ledger::read_list(owner, &list)?, &seen);
+    let verdict = verify::judge(&verify::read_list(owner, &list)?, &seen);
     owner.order(&format!("DEL {list}"))?;
     Ok((took, verdict))
 }

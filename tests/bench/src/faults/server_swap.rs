@@ -14,8 +14,8 @@ use rustix::process::Signal;
 use crate::Failure;
 use crate::client::text;
 use crate::episodes::{self, Load};
-use crate::ledger::Verdict;
 use crate::nodes::{BORDERS, Cluster, Program, SHARDS, Server};
+use crate::verify::Verdict;
 
 /// Keys of each type that are there before the journey.
 const KEYS: usize = 200;

@@ -1,8 +1,8 @@
 //! The append-only file of a cluster's node is switched off, and on again later: what it had before
 //! is older than what the node has held since. And the first snapshot of one that keeps no file.
 
+use super::data_marker::one_node;
 use super::first_base::synchronise;
-use super::lame::one_node;
 use super::servers::{Server, until};
 
 /// As the operator's nodes with snapshots, none of whose save points a test reaches.

@@ -1,6 +1,6 @@
 //! A save, a full sync and a migration at once, under full write load: the node's peak of memory.
 //!
-//! Not known here: what each costs alone; see `saving.rs`.
+//! Not known here: what each costs alone; see `persistence.rs`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -9,9 +9,9 @@ use std::time::Instant;
 use holdfast_wire::resp::request::encode_into;
 
 use crate::Failure;
+use crate::cgroup::Confined;
 use crate::client::Client;
-use crate::confined::Confined;
-use crate::saving::{KEY_BYTES, LOOK_EVERY, PATIENCE, value};
+use crate::persistence::{KEY_BYTES, LOOK_EVERY, PATIENCE, value};
 use crate::servers::{Program, SLOTS_END, Server};
 use crate::workloads::{Keys, Random};
 

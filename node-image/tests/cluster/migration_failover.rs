@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_wire::resp::Value;
 
+use crate::atomic_migration::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
 use crate::client::{ClusterClient, Connection, text};
-use crate::handover::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
 use crate::nodes::{Cluster, PATIENCE, Server, until};
 
 /// Place of the replica of that node.

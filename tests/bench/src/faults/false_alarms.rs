@@ -17,10 +17,10 @@ use rustix::process::Signal;
 use crate::Failure;
 use crate::client::{connect, text};
 use crate::episodes::{self, Load};
-use crate::ledger::Verdict;
-use crate::marks::Marks;
+use crate::log_times::Marks;
 use crate::network::{self, Way};
 use crate::nodes::{BORDERS, Cluster, Program, SHARDS, Server};
+use crate::verify::Verdict;
 
 /// How long a script keeps its primary from everything else.
 const SCRIPT: Duration = Duration::from_secs(10);
