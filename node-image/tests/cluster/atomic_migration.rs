@@ -1,4 +1,4 @@
-//! MIGRATESLOTS moves slots as a whole: under the highest write rate, and whoever dies.
+//! MIGRATESLOTS moves slots atomically, at the highest write rate and whichever node crashes.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::{Read, Write};

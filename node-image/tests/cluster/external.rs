@@ -1,4 +1,4 @@
-//! Clients from outside, who reach each node at another address than its peers do.
+//! External clients, which reach each node at a different address than its peers do.
 
 use holdfast_wire::slot::key_slot;
 

@@ -1,4 +1,4 @@
-//! A primary dies, and its replica goes on.
+//! When a primary fails, its replica takes over.
 
 use std::time::Duration;
 

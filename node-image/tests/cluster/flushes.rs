@@ -1,4 +1,4 @@
-//! FLUSHALL while slots are on their way: it flushes the node that was asked, nothing comes back.
+//! FLUSHALL during a slot migration empties the node that received it, and no key reappears.
 
 use crate::atomic_migration::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
 use crate::nodes::{Cluster, until};

@@ -1,4 +1,4 @@
-//! A PSYNC client that is no member of the shard changes none of the safeguards of a slot move.
+//! A PSYNC client that is not a member of the shard weakens no safeguard of a slot migration.
 
 use crate::atomic_migration::{EXTRA, job, order, wait_job};
 use crate::nodes::{Cluster, Server, until};

@@ -1,4 +1,4 @@
-//! Nodes become a cluster, tell about it, and send clients to the right place.
+//! Nodes form a cluster, report its topology, and redirect clients to the slot's owner.
 
 use crate::client::{Connection, text};
 use crate::nodes::{Cluster, Server, redis_cli, until};

@@ -1,4 +1,4 @@
-//! A primary acknowledges writes only by the leave of a majority.
+//! A primary acknowledges writes only while it holds a write lease from a majority.
 
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};

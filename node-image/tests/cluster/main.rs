@@ -1,4 +1,4 @@
-//! Promises of a cluster of real processes on loopback, seen from outside.
+//! Black-box tests of clusters of real node processes on loopback.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 

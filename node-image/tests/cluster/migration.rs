@@ -1,4 +1,4 @@
-//! Slots move under running writes, by our job and by redis-cli, and nothing is lost.
+//! Slots migrate under writes, through the node's own job and through redis-cli, without loss.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! Slots change hands although a replica may have to take the place of its primary right then.
+//! Slot migration when a replica may have to replace its primary at the same moment.
 
 use std::time::Duration;
 

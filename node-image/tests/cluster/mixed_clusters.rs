@@ -1,4 +1,4 @@
-//! Stock servers among our nodes, Redis 7.0 and Valkey 9: both sides understand every packet.
+//! Redis 7.0 and Valkey 9 in one cluster with Holdfast nodes: both sides understand every packet.
 
 use crate::nodes::{Server, until};
 

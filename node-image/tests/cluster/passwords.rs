@@ -1,4 +1,4 @@
-//! Passwords that change while nodes run: some have seen the new one, and some have not.
+//! Password rotation while only some nodes have the new password.
 
 use std::time::UNIX_EPOCH;
 

@@ -1,4 +1,4 @@
-//! Messages cross the bus: between our nodes, and to and from a stock redis-server.
+//! Pub/sub over the cluster bus: between Holdfast nodes, and with Redis and Valkey.
 
 use crate::nodes::{Cluster, Server, until};
 

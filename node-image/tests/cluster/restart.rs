@@ -1,4 +1,4 @@
-//! What a node knows in its next life, and what it must not.
+//! What a node must remember after a restart, and what it must forget.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Every node of a cluster is restarted, one after the other: no full synchronisation at all.
+//! A rolling restart of every node needs no full sync.
 
 use holdfast_wire::state::NodeRole;
 

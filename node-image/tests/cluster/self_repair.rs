@@ -1,4 +1,4 @@
-//! What a cluster mends with no operator.
+//! What a cluster repairs without the operator.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! SIGTERM: a primary hands over before it goes, everybody else goes at once.
+//! On SIGTERM a primary switches over before it exits. Other nodes exit immediately.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Moves that take their time: links break meanwhile, and what has left is deleted at the rate.
+//! Long slot migrations: links break meanwhile, and migrated keys are deleted at the rate limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Clients that wait for, cache or watch keys hear when the slot of those keys leaves the node.
+//! Clients that block on, cache or watch keys are notified when the slot leaves the node.
 
 use crate::atomic_migration::EXTRA;
 use crate::client::Connection;

@@ -1,4 +1,4 @@
-//! A volume that was kept from a cluster that is gone.
+//! A node that starts on a volume left by a deleted cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Nodes that speak TLS to each other: on the bus, in replication, when slots move.
+//! TLS between nodes: on the cluster bus, in replication and in slot migration.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

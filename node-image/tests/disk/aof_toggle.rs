@@ -1,5 +1,5 @@
-//! The append-only file of a cluster's node is switched off, and on again later: what it had before
-//! is older than what the node has held since. And the first snapshot of one that keeps no file.
+//! A cluster node's AOF is disabled and later enabled again, so its old files are stale. Also
+//! covers the first snapshot of a node without an AOF.
 
 use super::data_marker::one_node;
 use super::first_base::synchronise;

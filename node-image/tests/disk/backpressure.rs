@@ -1,4 +1,4 @@
-//! Memory stays bounded when a disk or a reader is too slow: writers wait, the core does not.
+//! Memory stays bounded when a disk or a reader is too slow. Writers wait; the event loop does not.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! `holdfast-node check-aof` and `check-rdb`: they tell, mend, and lose nothing by it.
+//! `holdfast-node check-aof` and `check-rdb` report damage, repair it, and keep a backup.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,10 +1,10 @@
-//! D1: whatever disk operation a crash or an error meets, the node comes back alone and has every
-//! write that it had acknowledged under its policy. Under `everysec` only lost pages (a power loss
-//! or a failed fsync) may cost what was not synced yet.
+//! Invariant D1: after a crash or an error at any disk operation, the node restarts without help
+//! and has every write that its fsync policy guarantees. Under `everysec`, unsynced writes may be
+//! lost only with lost pages, after a power loss or a failed fsync.
 //!
-//! The real program runs over `faulty_disk.c`, from its first start on: it appends, rewrites, saves
-//! and changes nodes.conf until the n-th call fails or takes the power along. By default a share of
-//! the points of a short run is tried; with `HOLDFAST_CRASH_POINTS` each of so many.
+//! The real binary runs on `faulty_disk.c` from its first start. It appends, rewrites, saves and
+//! updates nodes.conf until the n-th call fails or loses power. By default a sample of the points
+//! of a short run is tried. `HOLDFAST_CRASH_POINTS=N` tries each of N points.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;

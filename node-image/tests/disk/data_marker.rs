@@ -1,4 +1,4 @@
-//! The `has-data` mark: a node that lost its data knows that it had some.
+//! The `has-data` marker, by which a node detects that it has restarted without its data.
 
 use super::servers::{Server, until};
 

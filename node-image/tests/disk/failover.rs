@@ -1,4 +1,4 @@
-//! FAILOVER, and what else happens to clients when nodes outside of a cluster change their roles.
+//! FAILOVER, and what clients see when standalone nodes change roles.
 
 use super::servers::{Connection, Server, until, wait_equal};
 

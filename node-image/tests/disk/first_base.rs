@@ -1,5 +1,5 @@
-//! The first base of the append-only file: until it is complete, what a start finds is the set from
-//! before. A full synchronisation brings this about, and so does who switches the file on.
+//! The first base file of the AOF, after a full sync or after the AOF is enabled. Until it is
+//! complete, a restart loads the previous files.
 
 use std::path::Path;
 use std::sync::Arc;

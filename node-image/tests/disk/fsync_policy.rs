@@ -1,4 +1,4 @@
-//! What a reply promises under each `appendfsync` policy, on a disk whose calls hang.
+//! What a reply guarantees under each `appendfsync` policy, on a disk whose calls hang.
 
 use super::faulty_disk::{FaultyDisk, Note};
 use super::servers::until;

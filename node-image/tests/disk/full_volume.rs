@@ -1,5 +1,4 @@
-//! A node whose volume is full says so in its state, its metrics and its readiness, and stops
-//! saying so when there is space again.
+//! A full volume shows in the node's state, metrics and readiness until there is space again.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Libraries of functions are data: they are in files, on replicas, and in what tools read.
+//! Function libraries are data: they are persisted, replicated and readable by Redis tools.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
-//! Promises about files and replicas, seen from outside: real processes on loopback, among them
-//! Debian's redis-server 7.0.
+//! Black-box tests of persistence and replication, with real processes on loopback. The ignored
+//! tests also involve Redis 7.0, which their names call a "stock" server.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 

@@ -1,4 +1,4 @@
-//! Replication, with us on either side, and stock servers on the other.
+//! Replication between Holdfast nodes, and with Redis in either role.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,4 +1,5 @@
-//! A node that comes back goes on from its files: no full synchronisation, and no wrong one.
+//! A restarted node resumes replication from its files. It needs no full sync, and never resumes at
+//! a wrong offset.
 
 use std::process::Command;
 

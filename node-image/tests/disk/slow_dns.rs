@@ -1,4 +1,4 @@
-//! A name server that does not answer holds up only the command that needs it.
+//! An unresponsive DNS server delays only the command that needs it.
 
 use super::faulty_disk::{FaultyDisk, Note};
 use super::servers::{Server, until};

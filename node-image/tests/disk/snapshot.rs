@@ -1,4 +1,4 @@
-//! The snapshot file: written while serving, read by us and by stock servers.
+//! RDB snapshots: written while serving, and read by Holdfast and Redis.
 
 use std::process::Command;
 

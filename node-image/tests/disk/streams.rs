@@ -1,4 +1,4 @@
-//! Streams go through files and replication links unchanged, with us on either side.
+//! Streams pass unchanged through snapshots and replication, also to and from Redis.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
-//! How long a full sync stops the cores that give it and take it.
+//! How long a full sync blocks the command threads of the primary and the replica.
 //!
-//! With `HOLDFAST_KEYS=1000000` and a release build it is a measurement; see `tests/README.md`.
+//! With `HOLDFAST_KEYS=1000000` and a release build this is a measurement. See
+//! docs/development/testing.md.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

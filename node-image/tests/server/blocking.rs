@@ -1,4 +1,4 @@
-//! Clients that wait for keys.
+//! Blocking commands.
 
 use std::time::{Duration, Instant};
 

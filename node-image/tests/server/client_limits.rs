@@ -1,4 +1,4 @@
-//! What clients may cost, each and all together.
+//! Resource limits per client and for all clients together.
 
 use holdfast_wire::resp::request::encode;
 

@@ -1,4 +1,4 @@
-//! Who may connect, in which dialect, and how connections end.
+//! Who may connect, protocol versions, and how connections close.
 
 use std::io::Write as _;
 use std::net::{TcpStream, UdpSocket};

@@ -1,5 +1,5 @@
-//! Commands cost in proportion to their job. The tests compare CPU times or count work; the whole
-//! command table is measured by `holdfast-bench --sweep`.
+//! A command's cost is proportional to its work. These tests compare CPU times or count operations.
+//! `holdfast-bench --sweep` measures the whole command table.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
-//! What a replica must run: never the words of a client where these would mean something else at
-//! another time or place. Read from the append-only file, which reads the same log.
+//! Commands are replicated by their effects wherever the original arguments would mean something
+//! else at another time or on another node. The tests read the AOF, which is fed by the same effect
+//! log.
 
 use crate::harness::{Client, Node, eventually, info};
 use holdfast_wire::resp::value::Parser;

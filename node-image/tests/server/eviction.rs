@@ -1,4 +1,4 @@
-//! What goes when memory is short, who is told of it, and who is refused.
+//! Eviction: which keys are evicted, who is notified, and which writes are refused.
 
 mod container;
 mod shapes;

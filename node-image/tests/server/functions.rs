@@ -1,4 +1,4 @@
-//! Functions: what reaches the log, what they may do where, and that none of them holds the node.
+//! Functions: what is replicated, what they may access, and that none can hang the node.
 
 use crate::effects::Recorded;
 use crate::harness::{Client, Node, eventually, info, text};

@@ -1,4 +1,4 @@
-//! What clients send: pieces, floods, nonsense.
+//! Client input: fragmented requests, floods and malformed data.
 
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};

@@ -1,4 +1,4 @@
-//! What the node tells of itself: LATENCY, MEMORY, and the sections of INFO.
+//! LATENCY, MEMORY and the sections of INFO.
 
 use crate::harness::{Node, eventually, info, text};
 

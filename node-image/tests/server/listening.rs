@@ -1,4 +1,4 @@
-//! Where clients come in, while the node runs.
+//! Listeners, and changes to them at run time.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;

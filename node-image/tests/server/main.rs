@@ -1,4 +1,4 @@
-//! Promises of one real process on loopback: connections, transactions, waiting, configuration.
+//! Black-box tests of one real node process on loopback.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 

@@ -1,4 +1,4 @@
-//! What a connection may do that has asked for the stream of writes.
+//! What a connection may do after it has requested the replication stream.
 
 use std::time::Duration;
 

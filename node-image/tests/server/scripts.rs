@@ -1,4 +1,5 @@
-//! Scripts: what reaches the log, what a cluster lets them touch, and that no input ends the node.
+//! Scripts: what is replicated, which keys they may access in a cluster, and that no input crashes
+//! the node.
 
 use holdfast_wire::resp::value::Value;
 

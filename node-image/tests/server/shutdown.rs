@@ -1,4 +1,4 @@
-//! SHUTDOWN and signals: what a node does before it ends, and when it does not end.
+//! SHUTDOWN and signals: what a node does before it exits, and when it refuses to exit.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Promises about TLS on the client port.
+//! TLS on the client port.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! What Valkey added to Redis, as far as no dialogue with it can show it.
+//! Valkey's additions to Redis that the conformance dialogues cannot cover.
 
 use crate::harness::{Client, Node, eventually};
 

@@ -1,6 +1,6 @@
-//! A limit of memory as a container has it: the kernel kills who needs more.
+//! A memory limit like a container's: the kernel kills a process that exceeds it.
 //!
-//! It takes root and the first version of control groups. Not known here: what runs inside.
+//! Needs root and cgroup v1.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
-//! Fragmentation: what the kernel counts beyond `used_memory` while the sizes of values change.
+//! Fragmentation: resident memory beyond `used_memory` while value sizes change.
 //!
-//! Each round overwrites keys at random with sizes of another range, so that the pages of the old
-//! sizes are left thinly used; the last one deletes half of the keys. Not known here: allocators.
+//! Each round overwrites random keys with sizes from another range, which leaves the pages of the
+//! old sizes sparsely used. The last round deletes half of the keys.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,5 @@
-//! A plain connection for preparations and questions, and the counting of replies.
-//!
-//! Not known here: which commands there are.
+//! A connection for setup and queries. It finds the end of a reply without decoding it, which keeps
+//! the load generator cheap.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

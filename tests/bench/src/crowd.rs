@@ -1,8 +1,7 @@
-//! What ten thousand silent connections cost, and a thousand that ask for much and read nothing.
+//! The cost of 10,000 idle connections, and of 1,000 that request large replies and never read.
 //!
-//! One client asks for a small value, one request after the other, alone and beside the crowd: its
-//! latency and the server's memory are shown for both. Not known here: what is too much;
-//! docs/development/benchmarks.md keeps the figures.
+//! One client reads a small value sequentially, with and without those connections. Its latency and
+//! the server's memory are reported for both cases.
 
 use std::io::Write;
 use std::net::TcpStream;

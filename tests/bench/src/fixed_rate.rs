@@ -1,10 +1,9 @@
-//! Latencies at the same rate: requests leave when it is their time, whatever the server does.
+//! Latency at a fixed request rate (an open loop).
 //!
-//! A closed load asks a slow server less, and so hides what waiting costs. Here the times at which
-//! requests are due are fixed before, the same for both servers, and a latency counts from the due
-//! time on: a stop of the server shows in every request that fell into it. The load looks at its
-//! sockets without pause, so that no timer of its own adds to the figures. Not known here: which
-//! rate a server can bear; one below that of the slower one is meant.
+//! A closed loop sends a slow server fewer requests, which hides stalls (coordinated omission).
+//! Here the schedule is fixed in advance and is the same for both servers. Latency counts from the
+//! time a request was due. The generator busy-polls its sockets, so that its own timers add
+//! nothing. Choose a rate that the slower server can sustain.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -1,9 +1,8 @@
-//! Whether commands take longer while the keyspace grows.
+//! Whether commands slow down while the keyspace grows.
 //!
-//! Keys are set from the empty node on, and then as many requests overwrite what is there. The node
-//! itself counts the processor time of its thread for each SET (HOLDFAST COMMAND-CLOCK) into the
-//! distribution that LATENCY HISTOGRAM gives: other programs on the machine do not show in it. Only
-//! our node has that clock. Not known here: how the table grows.
+//! Keys are added to an empty node, and then as many requests overwrite them. The node records its
+//! thread's CPU time for each SET (HOLDFAST COMMAND-CLOCK) in LATENCY HISTOGRAM, so other programs
+//! on the host do not affect the result. Redis and Valkey have no such clock.
 
 use holdfast_wire::slot::key_slot;
 

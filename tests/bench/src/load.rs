@@ -1,8 +1,7 @@
-//! The load: many connections from one thread, each with a batch of requests on its way.
+//! The load generator: many connections on one thread, each with one batch of requests in flight.
 //!
-//! A connection sends its next batch when the last reply of the one before has come, so the load
-//! is closed: a slow server gets fewer requests. The time of a batch counts for all requests in
-//! it. Not known here: what the requests say.
+//! This is a closed loop. A connection sends its next batch when the previous one is answered, so a
+//! slow server gets fewer requests. Every request in a batch is recorded with the batch's latency.
 
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,18 +1,13 @@
-//! Starts our node and a peer on loopback, gives both the same load by turns, and prints what each
-//! request cost, side by side.
+//! Gives a Holdfast node and a peer the same load in turn, and prints the cost per request.
 //!
-//!   cargo build --profile node -p holdfast-node
-//!   cargo run --release -p holdfast-bench -- --peer valkey-server [--only get] [--json out.json]
-//!   cargo run --release -p holdfast-bench -- --standalone --crowd
-//!   cargo run --release -p holdfast-bench -- --peer valkey-server --rate 20000 --only "16 p1"
-//!   cargo run --release -p holdfast-bench -- --growth 20000000
-//!   cargo run --release -p holdfast-bench -- --peer valkey-server --saving 2.5 --runs 10
-//!   cargo run --release -p holdfast-bench -- --peer valkey-server --sweep [--only zadd]
+//! ```sh
+//! cargo build --profile node -p holdfast-node
+//! cargo run --release -p holdfast-bench -- --peer valkey-server [--only get] [--json out.json]
+//! ```
 //!
-//! The server runs on one core and the load on another, both servers are primaries of the same
-//! 5,461 slots, and a run of ours is followed by one of the peer's: a noisy neighbour hits both.
-//! Figures are medians over the runs. A command that a server does not know is shown as missing.
-//! Not known here: what a good figure is; docs/development/benchmarks.md keeps them.
+//! The server and the load generator each get one core. Both servers are primaries of the same
+//! 5,461 slots. Their runs alternate, so that noise on the host affects both. Figures are medians
+//! over the runs. docs/development/testing.md lists the other modes.
 
 mod cgroup;
 mod churn;
@@ -41,76 +36,77 @@ use servers::{Program, Server};
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, Parser)]
-#[command(about = "Our node and a peer under the same load, side by side")]
+#[command(about = "Compare a Holdfast node with Redis or Valkey under the same load")]
 struct Args {
-    /// Our node's binary.
+    /// Path of the Holdfast node binary.
     #[arg(long, default_value = "target/node/holdfast-node")]
     ours: PathBuf,
-    /// The peer's binary: redis-server or valkey-server.
+    /// The server to compare with: redis-server or valkey-server.
     #[arg(long, default_value = "redis-server")]
     peer: PathBuf,
-    /// The first of two ports; the sweep takes four.
+    /// First of the two ports to use. The sweep uses four.
     #[arg(long, default_value_t = 21600)]
     port: u16,
-    /// Only workloads and memory cases whose name contains this; in the sweep, only this command
-    /// or family.
+    /// Run only workloads and memory cases whose name contains this. In the sweep, run only this
+    /// command or family.
     #[arg(long)]
     only: Vec<String>,
-    /// Seconds of one run.
+    /// Duration of one run, in seconds.
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Runs of each server; medians are shown.
+    /// Runs per server. The report shows medians.
     #[arg(long, default_value_t = 5)]
     runs: usize,
-    /// Connections of the load.
+    /// Number of client connections.
     #[arg(long, default_value_t = 50)]
     clients: usize,
-    /// Keys that the load reads and writes.
+    /// Number of keys that the load reads and writes.
     #[arg(long, default_value_t = 1_000_000)]
     keys: usize,
-    /// The server's core.
+    /// CPU to pin the server to.
     #[arg(long, default_value_t = 0)]
     server_core: usize,
-    /// The load's core.
+    /// CPU to pin the load generator to.
     #[arg(long, default_value_t = 1)]
     client_core: usize,
-    /// Leaves the memory cases out.
+    /// Skip the memory cases.
     #[arg(long)]
     no_memory: bool,
-    /// Leaves the speed workloads out.
+    /// Skip the throughput workloads.
     #[arg(long)]
     no_speed: bool,
-    /// Instead of all this: a crowd of silent connections and of some that do not read.
+    /// Measure only the cost of idle connections and of clients that do not read.
     #[arg(long)]
     crowd: bool,
-    /// Instead of all this: latencies while so many requests a second come.
+    /// Measure only latency, at this many requests per second.
     #[arg(long)]
     rate: Option<f64>,
-    /// Instead of all this: what commands cost our node while so many keys come.
+    /// Measure only the node's CPU time per SET, while it grows to this many keys.
     #[arg(long)]
     growth: Option<usize>,
-    /// Instead of all this: saves, full syncs and starts with so many gigabytes of data.
+    /// Measure only saves, full syncs and restarts, with this many GB of data.
     #[arg(long)]
     saving: Option<f64>,
-    /// Instead: our node's memory during a save, a full sync and a migration of so many gigabytes.
+    /// Measure only the node's peak memory during a simultaneous save, full sync and migration of
+    /// this many GB.
     #[arg(long)]
     together: Option<f64>,
-    /// Saves and full syncs of the peer; 0 leaves it out.
+    /// Number of saves and full syncs of the peer. 0 skips the peer.
     #[arg(long, default_value_t = 1)]
     peer_runs: usize,
-    /// Instead of all this: fragmentation while the sizes of values change.
+    /// Measure only fragmentation, while value sizes change.
     #[arg(long)]
     churn: bool,
-    /// Instead of all this: CPU time and peak memory of every command, at two sizes.
+    /// Measure only the CPU time and peak memory of every command, at two sizes.
     #[arg(long)]
     sweep: bool,
-    /// How often the sweep measures a case before it counts as over a limit.
+    /// How many times the sweep measures a case before it counts as over a limit.
     #[arg(long, default_value_t = 3)]
     attempts: usize,
-    /// Standalone servers instead of primaries of 5,461 slots.
+    /// Use standalone servers instead of primaries of 5,461 slots.
     #[arg(long)]
     standalone: bool,
-    /// Where the figures go as JSON.
+    /// Also write the results to this JSON file.
     #[arg(long)]
     json: Option<PathBuf>,
 }

@@ -1,7 +1,6 @@
-//! What a key costs in memory: growth from the empty server to the full one.
+//! Memory per key, as the growth from an empty server to a full one.
 //!
-//! `used_memory` is what the server itself says, the resident set what the kernel counts. Not
-//! known here: where the bytes are.
+//! Both `used_memory`, which the server reports, and the resident set size are measured.
 
 use crate::Failure;
 use crate::client::Client;

@@ -1,6 +1,5 @@
-//! A save, a full sync and a migration at once, under full write load: the node's peak of memory.
-//!
-//! Not known here: what each costs alone; see `persistence.rs`.
+//! The node's peak memory during a simultaneous save, full sync and slot migration, under full
+//! write load. `persistence.rs` measures saves and syncs separately.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

@@ -1,13 +1,12 @@
-//! What persistence costs: saves and full syncs under full write load, and starts from files.
+//! The cost of persistence: saves and full syncs under full write load, and starts from files.
 //!
 //! ```text
 //!   fill ─ start from the append-only file ─ saves ─ full syncs ─ start from the snapshot
 //! ```
 //!
-//! The thread that runs commands has one core; the load, a snapshot's thread or child and the
-//! replica share the other. A probe writes once a millisecond, and another to a server that has
-//! nothing else to do, so that what the machine delays can be told from what the server does.
-//! Not known here: how snapshots are made.
+//! The command thread has one core. The load, the snapshot's thread or child process, and the
+//! replica share the other. A probe writes once per millisecond. A second probe writes to an idle
+//! server, which separates the host's delays from the server's.
 
 use std::io::{BufReader, Write};
 use std::net::{Shutdown, TcpStream};

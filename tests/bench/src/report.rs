@@ -1,7 +1,7 @@
-//! The figures: a table as they come, and JSON at the end.
+//! Prints results as a table while they arrive, and as JSON at the end.
 //!
-//! A ratio above 1 is in our favour, except in the sweep, whose ratios are our cost divided by the
-//! peer's. Not known here: how they were measured.
+//! A ratio above 1 favors Holdfast, except in the sweep, which divides Holdfast's cost by the
+//! peer's.
 
 use serde_json::{Value, json};
 

@@ -1,6 +1,4 @@
-//! Servers that are started for a measurement and ended after it.
-//!
-//! Not known here: what is measured.
+//! Starts servers for a measurement, and reads their CPU time and memory.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
-//! The sweep: what every command and the input path cost, on our node and on a peer, at a usual
-//! size and at ten times that size.
+//! The sweep: the cost of every command and of the input path, on Holdfast and on a peer, at a
+//! typical size and at ten times that size.
 //!
-//! The cases are data, in `sweep/cases.txt`. Four servers run at a time, one for each program and
-//! size. A case that exceeds a limit is measured again on new servers and its lowest figures count:
-//! a busy machine only ever adds cost. Not known here: why a command costs what it does.
+//! The cases are in `sweep/cases.txt`. Four servers run at a time, one for each program and size. A
+//! case that exceeds a limit is measured again on new servers. Its lowest figures count, because a
+//! busy host only adds cost.
 
 mod script;
 mod subject;

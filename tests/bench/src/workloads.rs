@@ -1,6 +1,4 @@
-//! What is asked for: a request generator for each workload, and the keys.
-//!
-//! Not known here: how requests are sent.
+//! The request generator of each workload, and the keys they use.
 
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::key_slot;

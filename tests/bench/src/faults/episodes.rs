@@ -1,8 +1,7 @@
-//! One fault, from a whole cluster to a whole cluster, under load.
+//! One episode: a fault in a healthy cluster under load, until the cluster has recovered.
 //!
-//! What is measured is the silence of the shard that the fault meets: the longest time in which
-//! nobody who stands outside of the fault had a write acknowledged. The same of the other shards
-//! tells how much of that is the machine's. Not known here: what is good; the report only shows.
+//! It measures the shard's unavailability ("silence"): the longest time in which no client outside
+//! the fault had a write acknowledged. The same figure for the other shards shows the host's noise.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -38,17 +37,17 @@ const FLAP: Duration = Duration::from_millis(250);
 pub enum Fault {
     /// SIGKILL.
     Kill,
-    /// SIGSTOP, and SIGCONT once it was replaced.
+    /// SIGSTOP, and SIGCONT after the failover.
     Stop,
-    /// Cut off with the clients beside it.
+    /// Partitioned together with its clients.
     Cut,
-    /// It hears the others and they do not hear it.
+    /// Its outgoing packets are dropped.
     Mute,
-    /// The others hear it and it does not hear them.
+    /// Its incoming packets are dropped.
     Deaf,
-    /// Cut off and back, many times a second.
+    /// Partitioned and reconnected several times per second.
     Flap,
-    /// CLUSTER FAILOVER at its replica.
+    /// CLUSTER FAILOVER on its replica.
     HandOver,
     /// SIGTERM.
     Terminate,

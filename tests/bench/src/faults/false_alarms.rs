@@ -1,9 +1,8 @@
-//! What looks like a dead primary and is none: nobody may take over.
+//! A healthy primary that looks dead must not be failed over.
 //!
-//! A primary that runs a script for ten seconds, one that gets a fifth of a processor, one that
-//! saves and gives a full copy of two gigabytes, and one whose link comes and goes. Each is held
-//! against the elections that were won meanwhile. Only a link that was gone for longer than a
-//! primary may be silent allows one. Not known here: how failures are detected.
+//! The cases are a ten-second script, a primary throttled to 20 % of a CPU, a save with a full sync
+//! of 2 GB, and a flapping link. Elections won meanwhile are counted. Only a link that is down for
+//! longer than the failure timeout justifies one.
 
 use std::net::Ipv4Addr;
 use std::rc::Rc;
@@ -45,13 +44,13 @@ const WATCHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 10);
 /// What a healthy primary goes through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Alarm {
-    /// A script of ten seconds on each primary in turn.
+    /// A ten-second script on each primary in turn.
     Script,
-    /// A fifth of a processor for a minute.
+    /// 20 % of a CPU for one minute.
     Throttle,
-    /// BGSAVE and a full copy of two gigabytes at the same time.
+    /// BGSAVE and a full sync of 2 GB at the same time.
     Copy,
-    /// A link that comes and goes, for `--flap-minutes`.
+    /// A link that flaps for `--flap-minutes`.
     Flap,
 }
 

@@ -1,8 +1,7 @@
-//! Many nodes on one machine: how soon they are a cluster, and what it costs to be one.
+//! How fast many nodes on one host form a cluster, and what the cluster costs when idle.
 //!
-//! Half of the nodes are primaries, half their replicas, and nobody asks them anything. What their
-//! processes work then is the bus, and what passes the network of this run is its traffic. Not
-//! known here: what they say to each other.
+//! Half of the nodes are primaries and half are replicas. There are no clients, so all CPU time and
+//! network traffic belong to the cluster bus.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,6 @@
-//! When a failure was noticed and when an election was won, by the servers' own logs.
+//! Reads from the servers' logs when a failure was detected and when an election was won.
 //!
-//! Redis, Valkey and our node write a line for both, with the time of day in UTC. Not known here:
-//! what went wrong.
+//! Redis, Valkey and Holdfast each log both events, with the time in UTC.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;

@@ -1,15 +1,16 @@
-//! Kills, stops and cuts off primaries of real clusters under load, and shows what it cost.
+//! Kills, stops and partitions primaries of real clusters under load, and reports the cost.
 //!
-//!   cargo build --profile node -p holdfast-node
-//!   cargo run --release -p holdfast-bench --bin holdfast-faults -- --peer redis-server
-//!   ... --fault kill --episodes 100 --peer valkey-server --peer-episodes 5 --json out.json
+//! ```sh
+//! cargo build --profile node -p holdfast-node
+//! cargo run --release -p holdfast-bench --bin holdfast-faults -- --peer redis-server
+//! ```
 //!
-//! Each server program gets a cluster of three primaries with a replica each, in a network that is
-//! this run's alone, and the same faults by turns. Writers append to lists, and at the end of each
-//! episode every acknowledged write is looked for. The table shows acknowledged and lost writes,
-//! the time from the first to the last loss, the silence of the shard beside that of the untouched
-//! ones, and when failure and election were in the logs. Needs root, `unshare`, `setpriv`, `ip` and
-//! `nft`. Not known here: what a good figure is; docs/development/benchmarks.md keeps them.
+//! Each server program gets three primaries with one replica each, in a private network namespace,
+//! and the same faults. After each episode, every acknowledged write is looked up. The table shows
+//! acknowledged and lost writes, the time from the first loss to the last, the unavailability of
+//! the affected shard and of the others, and the logged times of detection and election.
+//!
+//! Needs root, `unshare`, `setpriv`, `ip` and `nft`.
 
 mod client;
 mod episodes;
@@ -40,57 +41,58 @@ use report::Report;
 type Failure = Box<dyn std::error::Error>;
 
 #[derive(Debug, Parser)]
-#[command(about = "What dead, stopped and cut off primaries cost, ours beside a peer's")]
+#[command(about = "Measure lost writes and unavailability when primaries fail")]
 struct Args {
-    /// Our node's binary.
+    /// Path of the Holdfast node binary.
     #[arg(long, default_value = "target/node/holdfast-node")]
     ours: PathBuf,
-    /// Peers' binaries: redis-server, valkey-server.
+    /// A server to compare with: redis-server or valkey-server. Repeatable.
     #[arg(long)]
     peer: Vec<PathBuf>,
-    /// Which faults; all of them by default.
+    /// The faults to inject. The default is all of them.
     #[arg(long, value_enum)]
     fault: Vec<Fault>,
-    /// Episodes of each fault with our node; 0 leaves it out.
+    /// Episodes per fault for Holdfast. 0 skips Holdfast.
     #[arg(long, default_value_t = 10)]
     episodes: usize,
-    /// The same with each peer.
+    /// Episodes per fault for each peer.
     #[arg(long, default_value_t = 3)]
     peer_episodes: usize,
-    /// A peer's binary whose servers are the other two shards, and vote: faults meet only ours.
+    /// Run this server in the other two shards, so that it votes in elections. Faults affect only
+    /// the Holdfast shard.
     #[arg(long)]
     voters: Option<PathBuf>,
-    /// `cluster-node-timeout` of all of them; their defaults without it.
+    /// `cluster-node-timeout` of all servers. By default each uses its own default.
     #[arg(long)]
     node_timeout_ms: Option<u64>,
-    /// Instead of faults: each peer's cluster becomes one of ours under load, and back again.
+    /// Instead of faults, migrate each peer's cluster to Holdfast and back, under load.
     #[arg(long)]
     journey: bool,
-    /// Instead of faults: half of a primary's slots move under full load, so many times as there
-    /// are episodes. Only Valkey 9 has the command as well.
+    /// Instead of faults, migrate half of a primary's slots under full load, once per episode. The
+    /// peer must be Valkey 9.
     #[arg(long)]
     moving: bool,
-    /// Among what moves is a hash of so many fields of 100 bytes.
+    /// Include a hash with this many fields of 100 bytes in the migration.
     #[arg(long, default_value_t = 0, requires = "moving")]
     large: usize,
-    /// Instead of faults: slots move, and at each stage of that the source, the target or both are
-    /// killed. Ours only.
+    /// Instead of faults, kill the source, the target or both at each stage of a slot migration.
+    /// Holdfast only.
     #[arg(long)]
     deaths: bool,
-    /// Instead of faults: what looks like a dead primary and is none. Fails when somebody took
-    /// over.
+    /// Instead of faults, make a healthy primary look dead. Fails if that causes a needless
+    /// failover.
     #[arg(long, value_enum, value_delimiter = ',')]
     alarm: Vec<false_alarms::Alarm>,
-    /// How long the link of `--alarm flap` comes and goes.
+    /// How long the link flaps with `--alarm flap`.
     #[arg(long, default_value_t = 10)]
     flap_minutes: u64,
-    /// Instead of faults: so many nodes form a cluster, and what that costs them at rest.
+    /// Instead of faults, form a cluster of this many nodes and measure its idle cost.
     #[arg(long)]
     nodes: Option<usize>,
-    /// No episode of a program begins so many minutes after its first one.
+    /// Time limit per server program. No episode starts after it.
     #[arg(long, default_value_t = 60)]
     minutes: u64,
-    /// Where the figures go as JSON.
+    /// Also write the results to this JSON file.
     #[arg(long)]
     json: Option<PathBuf>,
 }

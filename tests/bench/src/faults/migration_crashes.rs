@@ -1,17 +1,16 @@
-//! Slots on their way while somebody dies.
+//! Crashes during a slot migration.
 //!
-//! At each stage of a move the source, the target or both are killed, with and without load:
+//! At each stage the source, the target or both are killed, with and without load:
 //!
-//!   stage      the move rests (DEBUG MIGRATION-HOLD)       known by the line
+//!   stage      where DEBUG MIGRATION-HOLD pauses it        recognized by the log line
 //!   flowing    at the source, before the slots are closed  "Slot migration ... begins"
 //!   closed     at the source, before it says TAKE          "transferring slot ownership"
 //!   told       at the target, before it claims them        the same
 //!   claiming   at the target, while the disk writes        "Taking ... slots over"
 //!   leaving    nowhere: the source deletes its keys        "Imported ... slots"
 //!
-//! Afterwards each key must be there once, and all nodes must name one owner. What is lost of the
-//! writes of the last moment is the asynchronous window of a killed primary. Not known here: whose
-//! the slots should be; `node-image/src/migration.rs` says it.
+//! Afterwards each key must exist once, and all nodes must agree on the owner. Only writes in the
+//! asynchronous replication window of a killed primary may be lost.
 
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,9 @@
-//! Half of a primary's slots move to another one, and back, while clients write them at full speed.
+//! Migrates half of a primary's slots to another primary and back, under full write load.
 //!
-//! Clients INCR counters of the moving slots in pipelines, as fast as they are answered; one more
-//! does the same to a shard that nothing happens to. Shown are the rates of both before and during
-//! the move, and the longest time that a client waited for an answer in each; the second one's is
-//! the machine's share. At the end every counter must say what was acknowledged. Not known here:
-//! how slots move; MIGRATESLOTS is Valkey 9's command as well as ours.
+//! Clients pipeline INCR on keys of the migrating slots. A control client does the same on an
+//! undisturbed shard. The report has the rates of both before and during the migration, and their
+//! longest waits. At the end, every counter must equal its number of acknowledged writes. Valkey 9
+//! also has MIGRATESLOTS.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,9 +1,9 @@
-//! The network that a run has for itself, and the cuts in it.
+//! A private network namespace for the run, and partitions inside it.
 //!
-//! The program starts itself again in a fresh network namespace: no port is taken, no load leaves
-//! it, and it is gone with its last process. Every node has an address of 127.0.0.0/8 of its own,
-//! from which it also connects; so a cut is a packet filter between two sets of addresses. A packet
-//! that is cut gets no answer, as on a broken wire. Not known here: who has which address.
+//! The program re-executes itself in a new namespace, so no port is in use, no traffic leaves, and
+//! the namespace disappears with its last process. Every node listens on and connects from its own
+//! address in 127.0.0.0/8. A partition is therefore a packet filter between two sets of addresses,
+//! which drops packets silently.
 
 use std::io::Write;
 use std::net::Ipv4Addr;

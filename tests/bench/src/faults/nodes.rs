@@ -1,8 +1,7 @@
-//! Servers as a cluster of three primaries with a replica each.
+//! A cluster of three primaries with one replica each.
 //!
-//! Server n belongs to shard n % 3, at first servers 0 and 3 to shard 0, and so on; who of them is
-//! the primary changes, and others may take their place. Their processes die with this one, however
-//! it ends. Not known here: faults, load.
+//! Server n belongs to shard n % 3. Roles change, and more servers may join. The servers are killed
+//! when this process exits, however it exits.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;

@@ -1,6 +1,4 @@
-//! The figures of many episodes: a table, a histogram, and JSON with each of them.
-//!
-//! Not known here: how they were measured.
+//! Summarizes episodes as a table and a histogram, and writes each of them as JSON.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,9 +1,9 @@
-//! A cluster changes its servers under load, one by one, and keeps its data.
+//! Replaces every server of a cluster under load, one at a time, without losing data.
 //!
-//! New servers join a running cluster, follow its primaries, take over by CLUSTER FAILOVER, and the
-//! old ones are ended and forgotten. So a stock cluster becomes one of ours, and gets back.
-//! Before and after it the shards' data has the same DEBUG DIGEST, and every write that was
-//! acknowledged on the way stands in its place. Not known here: which way the journey goes.
+//! New servers join, replicate the primaries and take over with CLUSTER FAILOVER. The old ones are
+//! then stopped and forgotten. This turns a Redis or Valkey cluster into a Holdfast cluster, and
+//! back. DEBUG DIGEST must be the same before and after, and every acknowledged write must be at
+//! its position.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
-//! Compares what was acknowledged with what is there.
+//! Compares acknowledged writes with the stored lists.
 //!
-//! Every acknowledged id stands at its position; no id stands there twice, and none that was
-//! refused. Not known here: why something is missing.
+//! Every acknowledged ID must be at its position. No ID may appear twice, and no refused ID may
+//! appear.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};

@@ -1,12 +1,9 @@
-//! The load: one stubborn writer for each server.
+//! The load: one writer per server.
 //!
-//! A writer knows one server and stands beside it: a cut that takes the server takes its writer,
-//! too. It says `RPUSH key id` with a new id each time and never repeats one. All writers of a
-//! shard write to one list, and the reply is the position that the id got, so what was
-//! acknowledged can be looked up afterwards. A replica answers MOVED; whoever asks all servers of
-//! a shard all the time sees a shard's silence without a client's patience in it.
-//!
-//! Not known here: which server is the primary.
+//! A writer uses only its own server, and is on the same side of every partition. It sends `RPUSH
+//! key id` with a new ID each time. All writers of a shard append to one list, and the reply is the
+//! ID's position, so acknowledged writes can be verified afterwards. Replicas answer MOVED. Because
+//! every server is tried all the time, the measured unavailability includes no client timeout.
 
 use std::collections::BTreeMap;
 use std::io;

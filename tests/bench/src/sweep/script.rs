@@ -1,6 +1,4 @@
-//! The notation for requests in `cases.txt`, whose header describes it, and its expansion to bytes.
-//!
-//! Not known here: servers, and what the requests mean.
+//! Expands the request notation of `cases.txt`, which that file's header describes, into bytes.
 
 use std::sync::LazyLock;
 

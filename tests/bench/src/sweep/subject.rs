@@ -1,6 +1,4 @@
-//! One server under measurement: gives it a case's data, runs the steps, and reads their cost.
-//!
-//! Not known here: the other servers, and the limits.
+//! One server under measurement: loads a case's data, runs its steps, and reads their cost.
 
 use std::borrow::Cow;
 

@@ -1,6 +1,4 @@
-//! Reads `cases.txt`: data sets, families of cases, and the commands that are excluded.
-//!
-//! Not known here: how a case is measured.
+//! Parses `cases.txt`: data sets, families of cases, and excluded commands.
 
 use std::collections::HashMap;
 

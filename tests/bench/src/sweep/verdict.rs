@@ -1,6 +1,4 @@
-//! The limits of the sweep, and whether the costs of a case keep them.
-//!
-//! Not known here: how the costs were measured.
+//! The sweep's limits, and whether a case stays within them.
 
 use std::fmt;
 
