@@ -39,7 +39,9 @@ fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slo
     let heir = replica_of(&cluster, 0);
     assert_eq!(cluster.nodes[2].ask("DEBUG MIGRATION-HOLD 4"), "OK");
     order(&cluster, 0, 2);
-    until("the target claims", || cluster.nodes[2].log().contains("Taking 2000").then_some(()));
+    until("the target claims", || {
+        cluster.nodes[2].log().contains("Taking over 2000").then_some(())
+    });
     cluster.nodes[0].kill();
     // The claim is on the disk after five seconds; an election takes one.
     std::thread::sleep(Duration::from_secs(3));
