@@ -27,8 +27,7 @@ pub fn valkey(major: u8) -> PathBuf {
     let fetched = || {
         let home = || env::home_dir().unwrap_or_default().join(".cache/holdfast");
         let cache = env::var_os("HOLDFAST_CACHE").map_or_else(home, PathBuf::from);
-        let folder = if major == 8 { "valkey-8-bin" } else { "valkey-9.1-conda/bin" };
-        cache.join("suites").join(folder).join("valkey-server")
+        cache.join(format!("suites/valkey-{major}-bin/valkey-server"))
     };
     let program = env::var_os(&variable).map_or_else(fetched, PathBuf::from);
     assert!(
