@@ -81,6 +81,8 @@ fn a_stock_replica_that_belongs_to_the_shard_counts_on_both_sides() {
     let cluster = Cluster::create(3, 0, &[EXTRA, SETTINGS, &allow[..]].concat());
     let primary = &cluster.nodes[2];
     let strict = ["--save", "", "--propagation-error-behavior", "panic"];
+    // Otherwise they leave for a primary without replicas after five seconds.
+    let strict = [&strict[..], &["--cluster-allow-replica-migration", "no"]].concat();
     let named = ["--replica-announce-ip", "replica.invalid"];
     let redis = Server::stock(&primary.dir, &[&strict[..], &named].concat());
     let valkey = Server::valkey(&primary.dir, &strict);
