@@ -230,6 +230,7 @@ fn sigterm_ends_a_lone_node_with_code_zero_and_its_data_on_disk() {
     assert_eq!(node.terminate(), Some(0));
     let dir = std::mem::replace(&mut node.dir, tempfile::tempdir().unwrap());
     let node = Node::start_in(dir, &["--appendonly", "yes"]);
+    eventually("it has loaded", || !node.client().ask("GET a").starts_with("-LOADING"));
     assert_eq!(node.client().ask("GET a"), "1");
 }
 
