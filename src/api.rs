@@ -3,6 +3,7 @@
 
 pub mod conditions;
 mod crd;
+#[deny(clippy::indexing_slicing)]
 pub mod quantity;
 mod rules;
 mod secrets;

@@ -113,13 +113,10 @@ where
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let places = Arc::new(tokio::sync::Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(_) => {
-                // Out of descriptors, most likely: try again when some may be free.
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
+        let Ok((stream, _)) = listener.accept().await else {
+            // Out of descriptors, most likely: try again when some may be free.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
         };
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
         let facts = Arc::clone(&facts);

@@ -10,7 +10,9 @@
 pub(crate) mod allocator;
 pub(crate) mod cpu_affinity;
 mod directive;
+#[deny(clippy::indexing_slicing)]
 pub mod file;
+#[deny(clippy::indexing_slicing)]
 pub mod kinds;
 pub mod logging;
 pub mod open_files;

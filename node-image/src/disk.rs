@@ -12,7 +12,9 @@
 pub mod aof_files;
 pub mod batch_writer;
 pub mod encoder;
+#[deny(clippy::indexing_slicing)]
 pub mod journal;
+#[deny(clippy::indexing_slicing)]
 pub mod load;
 pub mod lock;
 pub mod log_reader;

@@ -122,14 +122,14 @@ impl EventLoop {
         watch.passed("mailbox");
         self.serve_sockets(core);
         watch.passed("sockets");
-        self.resume_clients(core);
+        Self::resume_clients(core);
         dispatch::expire_blocked(core);
         watch.passed("resumed");
         if core.now_ms >= self.next_tick_ms {
             self.tick(core);
             watch.passed("tick");
         }
-        self.end_turn(core, &mut watch);
+        Self::end_turn(core, &mut watch);
         watch.stop(&core.shared.stats);
     }
 
@@ -210,8 +210,8 @@ impl EventLoop {
     }
 
     /// Clients whose requests waited for something that has come.
-    fn resume_clients(&mut self, core: &mut Core) {
-        self.resume_paused(core);
+    fn resume_clients(core: &mut Core) {
+        Self::resume_paused(core);
         for id in std::mem::take(&mut core.to_resume) {
             socket::resume(core, id);
         }
@@ -219,7 +219,7 @@ impl EventLoop {
 
     /// Who waits for the end of a pause or for a key on its way tries again; who must wait on is
     /// put on the list again.
-    fn resume_paused(&mut self, core: &mut Core) {
+    fn resume_paused(core: &mut Core) {
         if core.pauses.stops(core.now_ms).is_some() {
             return;
         }
@@ -231,7 +231,7 @@ impl EventLoop {
         }
     }
 
-    fn end_turn(&mut self, core: &mut Core, watch: &mut Stopwatch) {
+    fn end_turn(core: &mut Core, watch: &mut Stopwatch) {
         dispatch::serve_touched(core);
         core.end_unit();
         eviction::on_turn(core);
@@ -252,32 +252,32 @@ impl EventLoop {
         core.broadcast_changes();
         persistence::held_output::end_turn(core);
         // Who hears that a connection was ended finds it so.
-        self.drop_closed(core);
-        self.send_replies(core);
+        Self::drop_closed(core);
+        Self::send_replies(core);
         core.evict_clients();
-        self.drop_closed(core);
+        Self::drop_closed(core);
     }
 
-    fn drop_closed(&mut self, core: &mut Core) {
+    fn drop_closed(core: &mut Core) {
         for id in std::mem::take(&mut core.to_close) {
-            self.drop_client(core, id);
+            Self::drop_client(core, id);
         }
     }
 
     /// Replicas first: whoever hears that a write is done can be sure that it was sent to them,
     /// also if this process ends or stands still in the midst of it.
-    fn send_replies(&mut self, core: &mut Core) {
+    fn send_replies(core: &mut Core) {
         let replicas: Vec<ClientId> =
             core.replication.feed.online().map(|replica| replica.client).collect();
         for id in replicas {
             if core.clients.get(id).is_some_and(|client| client.flush_queued) {
-                self.flush_client(core, id);
+                socket::flush(core, id);
             }
         }
         for id in std::mem::take(&mut core.to_flush) {
             let waits = core.clients.get(id).is_some_and(|client| client.flush_queued);
             if waits && write_lease::lets_out(core, id) {
-                self.flush_client(core, id);
+                socket::flush(core, id);
             }
         }
     }
@@ -290,7 +290,7 @@ impl EventLoop {
         let waiting: Vec<ClientId> = core.clients.iter().map(|client| client.id).collect();
         for id in waiting {
             if write_lease::lets_out(core, id) {
-                self.flush_client(core, id);
+                socket::flush(core, id);
             }
         }
     }

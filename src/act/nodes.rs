@@ -22,10 +22,7 @@ pub(super) async fn send(
     let (Some(at), Some(password)) = (at, &observation.control_password) else {
         return Err(ActError::Unreachable { what: what() });
     };
-    let (name, arguments) = match command.words.split_first() {
-        Some((name, arguments)) => (name, arguments),
-        None => return Ok(()),
-    };
+    let Some((name, arguments)) = command.words.split_first() else { return Ok(()) };
     let mut cmd = redis::cmd(name);
     for word in arguments {
         cmd.arg(word);

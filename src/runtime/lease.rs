@@ -156,6 +156,7 @@ pub async fn acquire(client: &Client, settings: &LeaseSettings) -> Leadership {
     }
 }
 
+#[allow(clippy::large_enum_variant, reason = "returned once per renewal, and never stored")]
 enum Attempt {
     Taken(Lease),
     HeldBy(String),

@@ -21,6 +21,7 @@
 //!   once at startup and add the monotonic clock to it.
 
 mod claims;
+#[deny(clippy::indexing_slicing)]
 pub mod command;
 mod compat;
 pub mod config;
@@ -46,6 +47,7 @@ mod manual_failover;
 mod migration_outcome;
 pub mod mutant;
 pub mod node;
+#[deny(clippy::indexing_slicing)]
 pub mod nodes_conf;
 mod ownership;
 mod peer;

@@ -460,13 +460,13 @@ mod tests {
 
     #[test]
     fn several_effects_of_one_unit_are_a_transaction() {
+        use super::EntryKind::*;
         let mut log = EffectLog::new(1024);
         let mut unit = Unit::default();
         unit.push(2, None, &["DEL", "a"]);
         unit.push(2, None, &["DEL", "b"]);
         log.append_unit(&mut unit);
         let kinds: Vec<_> = log.turn().iter().map(|mark| mark.kind).collect();
-        use super::EntryKind::*;
         assert_eq!(kinds, [Select, Bracket, Effect, Effect, Bracket]);
     }
 

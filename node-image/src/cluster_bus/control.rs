@@ -100,7 +100,7 @@ impl ControlConnections {
     }
 
     /// True when the token of the poll belongs to a connection of this port.
-    pub(crate) fn owns(&self, token: Token) -> bool {
+    pub(crate) fn owns(token: Token) -> bool {
         token.0 >= FIRST_TOKEN
     }
 

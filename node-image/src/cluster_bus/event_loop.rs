@@ -228,7 +228,7 @@ impl Bus {
             return;
         }
         if token.0 >= FIRST_TOKEN {
-            if self.controls.owns(token) {
+            if ControlConnections::owns(token) {
                 self.on_control(token, readable, writable);
             } else {
                 self.links.on_socket(token, readable, writable, &mut self.events);

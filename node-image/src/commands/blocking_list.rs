@@ -21,10 +21,7 @@ pub(super) fn wait(keys: &[&[u8]], deadline_ms: Option<i64>) -> CommandResult {
 }
 
 fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> CommandResult {
-    let (timeout, keys) = match args {
-        [_, keys @ .., timeout] => (timeout, keys),
-        _ => return Err(CommandError::SYNTAX),
-    };
+    let [_, keys @ .., timeout] = args else { return Err(CommandError::SYNTAX) };
     let deadline_ms = deadline_ms(timeout, ctx.now_ms)?;
     for key in keys {
         let taken = match take(ctx, key, end, 1) {

@@ -309,7 +309,7 @@ mod tests {
             std::fs::read_to_string(self.path()).unwrap()
         }
 
-        fn wait(&self, what: &str, is_so: impl Fn() -> bool) {
+        fn wait(what: &str, is_so: impl Fn() -> bool) {
             let began = Instant::now();
             while !is_so() {
                 assert!(began.elapsed() < Duration::from_secs(20), "{what}");
@@ -347,7 +347,7 @@ mod tests {
             // A crash at this moment.
             assert_eq!(read(&world.path()).unwrap(), Some(text(edition)));
         }
-        world.wait("the file follows", || world.file() == text(last));
+        World::wait("the file follows", || world.file() == text(last));
     }
 
     #[test]

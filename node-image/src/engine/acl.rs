@@ -14,10 +14,12 @@
 
 pub mod certificate;
 pub mod commands;
+#[deny(clippy::indexing_slicing)]
 mod file;
 mod log;
 pub mod mounted;
 mod rule;
+#[deny(clippy::indexing_slicing)]
 mod selector;
 pub(crate) mod user;
 

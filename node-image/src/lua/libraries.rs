@@ -6,9 +6,13 @@
 mod bit;
 mod cjson;
 mod cmsgpack;
+#[deny(clippy::indexing_slicing)]
 mod json_read;
+#[deny(clippy::indexing_slicing)]
 mod msgpack_read;
+#[deny(clippy::indexing_slicing)]
 mod pattern;
+#[deny(clippy::indexing_slicing)]
 mod struct_pack;
 pub(super) mod text;
 

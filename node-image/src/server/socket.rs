@@ -50,13 +50,8 @@ impl EventLoop {
         core.evict_clients();
     }
 
-    /// Writes what may leave.
-    pub(super) fn flush_client(&mut self, core: &mut Core, id: ClientId) {
-        flush(core, id);
-    }
-
     /// Forgets a client everywhere.
-    pub(super) fn drop_client(&mut self, core: &mut Core, id: ClientId) {
+    pub(super) fn drop_client(core: &mut Core, id: ClientId) {
         dispatch::forget(core, id);
         core.unsubscribe_all(id);
         core.stop_tracking(id);

@@ -232,6 +232,8 @@ impl Shape {
     /// The ranges of scores, from the first up to but without the second, that hold every point
     /// inside: the box of the middle, then its neighbours that are needed.
     pub fn score_ranges(&self, middle: Point) -> Vec<(f64, f64)> {
+        const AROUND: [(i32, i32); 9] =
+            [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
         let (middle, width, height, radius) = self.reach(middle);
         let bounds = bounds(middle, width, height);
         let mut steps = steps_for(radius, middle.latitude);
@@ -249,8 +251,6 @@ impl Shape {
                     || (dx < 0 && own_west < west)
                     || (dx > 0 && own_east > east))
         };
-        const AROUND: [(i32, i32); 9] =
-            [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
         let mut ranges: Vec<(f64, f64)> = Vec::new();
         for (dx, dy) in AROUND {
             let range = centre.moved(dx, dy).score_range();
@@ -341,8 +341,8 @@ mod tests {
 
     #[test]
     fn scores_and_geohashes_are_those_of_redis() {
-        let palermo = point(13.361389, 38.115556);
-        let catania = point(15.087269, 37.502669);
+        let palermo = point(13.361_389, 38.115_556);
+        let catania = point(15.087_269, 37.502_669);
         assert_eq!(palermo.score(), 3_479_099_956_230_698.0);
         assert_eq!(catania.score(), 3_479_447_370_796_909.0);
         let kept = Point::from_score(palermo.score());
@@ -358,7 +358,7 @@ mod tests {
         for (longitude, latitude) in [(180.1, 0.0), (0.0, 85.06), (f64::NAN, 0.0), (0.0, -90.0)] {
             assert_eq!(Point::new(longitude, latitude), None);
         }
-        assert!(Point::new(-180.0, -85.05112878).is_some());
+        assert!(Point::new(-180.0, -85.051_128_78).is_some());
         // A score of anything is a place somewhere.
         for score in [-1.0, 1e300, f64::INFINITY, 0.5] {
             let place = Point::from_score(score);

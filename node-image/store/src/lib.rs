@@ -1,6 +1,7 @@
 //! The keyspace, data types, expiry, eviction, and the RDB and AOF codecs. No I/O and no clock.
 
 pub mod access;
+#[deny(clippy::indexing_slicing)]
 pub mod aof;
 pub mod bits;
 mod compat;
@@ -9,19 +10,24 @@ mod entry;
 mod exact_buf;
 pub mod float;
 pub mod geo;
+#[deny(clippy::indexing_slicing)]
 pub mod glob;
 pub mod hash;
 pub mod heap;
 pub mod hyperloglog;
+#[deny(clippy::indexing_slicing)]
 pub mod intset;
 pub mod limits;
 pub mod list;
+#[deny(clippy::indexing_slicing)]
 pub mod listpack;
+#[deny(clippy::indexing_slicing)]
 pub mod lzf;
 pub mod number;
 mod packed;
 mod packed_element;
 pub mod random;
+#[deny(clippy::indexing_slicing)]
 pub mod rdb;
 pub mod set;
 pub mod snapshot;

@@ -354,12 +354,12 @@ impl<T: Item> Table<T> {
 
     /// An item chosen evenly; `random` gives a fresh number with each call.
     pub(crate) fn random(&self, mut random: impl FnMut() -> u64) -> Option<&T> {
-        if self.len == 0 {
-            return None;
-        }
         // A place in a bucket that has room for 16, drawn again when nothing is there: each item
         // of a bucket up to that size has the same chance.
         const ROOM: usize = 4 * SPLIT_LOAD;
+        if self.len == 0 {
+            return None;
+        }
         for _ in 0..512 {
             let drawn = random();
             let bucket = self.bucket((drawn >> 32) as usize % self.bucket_count());

@@ -46,16 +46,13 @@ impl ClusterClient {
             if Instant::now() > until {
                 return Err(io::Error::other(format!("no answer for slot {slot} in time")));
             }
-            let value = match self.call_at(port, args, asking)? {
-                Some(value) => value,
-                None => {
-                    // Refused before anything was sent: another node may know better.
-                    turn += 1;
-                    asking = false;
-                    port = self.ports[turn % self.ports.len()];
-                    std::thread::sleep(Duration::from_millis(5));
-                    continue;
-                }
+            let Some(value) = self.call_at(port, args, asking)? else {
+                // Refused before anything was sent: another node may know better.
+                turn += 1;
+                asking = false;
+                port = self.ports[turn % self.ports.len()];
+                std::thread::sleep(Duration::from_millis(5));
+                continue;
             };
             let Value::Error(error) = &value else { return Ok(value) };
             let error = String::from_utf8_lossy(error).into_owned();

@@ -2,10 +2,14 @@
 //!
 //! No I/O and no clock.
 
+#[deny(clippy::indexing_slicing)]
 pub mod bus;
 pub mod crc16;
+#[deny(clippy::indexing_slicing)]
 pub mod id;
+#[deny(clippy::indexing_slicing)]
 pub mod resp;
 pub mod slot;
+#[deny(clippy::indexing_slicing)]
 pub mod state;
 pub mod trust;

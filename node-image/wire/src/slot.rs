@@ -97,7 +97,7 @@ fn may_have_tag(key: &[u8]) -> bool {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let (eights, rest) = key.as_chunks::<8>();
     let has = |eight: &[u8; 8]| {
-        let differs = u64::from_ne_bytes(*eight) ^ (ONES * b'{' as u64);
+        let differs = u64::from_ne_bytes(*eight) ^ (ONES * u64::from(b'{'));
         // A byte without a difference borrows from its highest bit.
         differs.wrapping_sub(ONES) & !differs & (ONES << 7) != 0
     };

@@ -31,6 +31,7 @@ pub(crate) fn run(text: &str) -> String {
     output
 }
 
+#[allow(clippy::too_many_lines, reason = "one arm per command of the scenario files")]
 fn perform(world: &mut World, command: &str) -> String {
     let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
     match verb {

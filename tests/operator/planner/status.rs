@@ -39,7 +39,10 @@ fn progress_is_that_of_the_whole_scale_out_and_never_goes_back() {
     let percents: Vec<i32> = told.iter().filter_map(|told| told.progress_percent).collect();
     assert!(percents.is_sorted() && percents[0] == 0 && percents.contains(&50), "{percents:?}");
     let half = told.iter().find(|told| told.progress == "50%").unwrap();
-    assert_eq!((half.slots_total, half.bytes_total, half.bytes_moved), (8192, 8192000, 4096000));
+    assert_eq!(
+        (half.slots_total, half.bytes_total, half.bytes_moved),
+        (8192, 8_192_000, 4_096_000)
+    );
     assert_eq!((&half.started_at, &*half.eta), (&told[0].started_at, "10s"));
 }
 

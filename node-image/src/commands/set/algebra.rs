@@ -146,6 +146,7 @@ pub(super) fn sdiffstore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 pub(in crate::commands) fn counted_keys<'a>(
     args: &'a [&'a [u8]],
 ) -> Result<(&'a [&'a [u8]], usize), CommandError> {
+    const NEGATIVE: &str = "ERR LIMIT can't be negative";
     let (number, rest) = args.split_first().ok_or(CommandError::SYNTAX)?;
     let number = count_from_one(number, "ERR numkeys should be greater than 0")?;
     let (keys, mut options) = rest
@@ -157,7 +158,6 @@ pub(in crate::commands) fn counted_keys<'a>(
         if !is_word(word, "LIMIT") {
             return Err(CommandError::SYNTAX);
         }
-        const NEGATIVE: &str = "ERR LIMIT can't be negative";
         limit = usize::try_from(integer_or(number, NEGATIVE)?)
             .map_err(|_| CommandError::new(NEGATIVE))?;
         options = rest;

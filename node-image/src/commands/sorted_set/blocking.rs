@@ -10,10 +10,7 @@ use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::keyspace::access::CommandResult;
 
 fn pop(ctx: &mut Ctx<'_>, args: &[&[u8]], end: End) -> CommandResult {
-    let (timeout, keys) = match args {
-        [_, keys @ .., timeout] => (timeout, keys),
-        _ => return Err(CommandError::SYNTAX),
-    };
+    let [_, keys @ .., timeout] = args else { return Err(CommandError::SYNTAX) };
     let deadline_ms = deadline_ms(timeout, ctx.now_ms)?;
     for key in keys {
         let taken = take(ctx, key, (end, 1), false, |reply, _| {

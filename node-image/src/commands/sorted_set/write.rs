@@ -49,7 +49,7 @@ impl Conditions {
         (conditions, args.len())
     }
 
-    fn check(&self, pairs: usize) -> Result<(), CommandError> {
+    fn check(self, pairs: usize) -> Result<(), CommandError> {
         if self.only_new && self.only_old {
             return Err(CommandError::new(
                 "ERR XX and NX options at the same time are not compatible",
@@ -70,7 +70,7 @@ impl Conditions {
     }
 
     /// The score that a member gets; `None` when it is left alone.
-    fn outcome(&self, old: Option<f64>, given: f64) -> Result<Option<f64>, CommandError> {
+    fn outcome(self, old: Option<f64>, given: f64) -> Result<Option<f64>, CommandError> {
         let Some(old) = old else {
             return Ok((!self.only_old).then_some(given));
         };

@@ -57,7 +57,7 @@ pub(crate) fn describe(text: &mut String, core: &Core, client: &Client) {
         Some((container, name)) => format!("{container}|{name}"),
     };
     let multi = client.multi.as_ref().map_or(-1, |multi| multi.queued.len() as i64);
-    let events = if !client.output.is_empty() { "rw" } else { "r" };
+    let events = if client.output.is_empty() { "r" } else { "rw" };
     let resp = if client.protocol == Protocol::Resp3 { 3 } else { 2 };
     let lossy = String::from_utf8_lossy;
     let waiting = client.query_bytes();

@@ -111,18 +111,18 @@ impl Batch<'_> {
                     let passed = with_args(input, ranges, |args| {
                         self.fast_path.pass(core, id, args, &mut self.reply)
                     });
-                    if passed != Passed::No {
-                        self.at = end;
-                        if passed == Passed::Yes && core.pushed_to_executing.is_empty() {
-                            continue;
-                        }
-                        Ran::Yes
-                    } else {
+                    if passed == Passed::No {
                         let ran = with_args(input, ranges, |args| {
                             run_request(core, id, args, &mut self.reply)
                         });
                         self.at = if ran == Ran::Paused { self.at } else { end };
                         ran
+                    } else {
+                        self.at = end;
+                        if passed == Passed::Yes && core.pushed_to_executing.is_empty() {
+                            continue;
+                        }
+                        Ran::Yes
                     }
                 }
                 None => match self.parse(core) {

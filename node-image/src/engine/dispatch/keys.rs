@@ -100,6 +100,11 @@ mod tests {
 
     #[test]
     fn keys_are_found_by_range_by_number_and_by_keyword() {
+        const KEYS: &[KeySpec] = &[KeySpec {
+            begin: Begin::Keyword("KEYS", -2),
+            find: Find::Range { last: -1, step: 1, limit: 0 },
+            usage: KeyUse::Update,
+        }];
         const ONE: &[KeySpec] = &[KeySpec::one(1, KeyUse::Read)];
         const REST: &[KeySpec] = &[KeySpec::rest(1, 2, KeyUse::Overwrite)];
         const BUT_LAST: &[KeySpec] = &[KeySpec::range(1, -2, 1, KeyUse::Take)];
@@ -113,11 +118,6 @@ mod tests {
         assert_eq!(keys(COUNTED, "blmpop 0 0 left"), None);
         assert_eq!(keys(COUNTED, "blmpop 0 9 a b left"), None);
         assert_eq!(keys(COUNTED, "blmpop 0 18446744073709551615 a b left"), None);
-        const KEYS: &[KeySpec] = &[KeySpec {
-            begin: Begin::Keyword("KEYS", -2),
-            find: Find::Range { last: -1, step: 1, limit: 0 },
-            usage: KeyUse::Update,
-        }];
         assert_eq!(keys(KEYS, "migrate h p  0 9 keys a b"), Some(vec![7, 8]));
     }
 }

@@ -334,12 +334,12 @@ impl KeyTable {
 
     /// An entry chosen evenly; `random` gives a fresh number with each call.
     pub(crate) fn random(&self, mut random: impl FnMut() -> u64) -> Option<&Entry> {
-        if self.len == 0 {
-            return None;
-        }
         // A place in a bucket that has room for many, drawn again when nothing is there: each
         // entry of a bucket up to that size has the same chance.
         const ROOM: usize = 4 * SPLIT_LOAD;
+        if self.len == 0 {
+            return None;
+        }
         for _ in 0..512 {
             let drawn = random();
             let bucket = self.bucket((drawn >> 32) as usize % self.buckets)?;

@@ -527,8 +527,8 @@ mod tests {
 
     #[test]
     fn what_outgrows_its_bound_takes_no_memory_and_nothing_is_written_any_more() {
-        let value = Arc::new(vec![b'v'; SHARED_BYTES_MIN]);
         type Write = fn(&mut ReplyBuf, &Arc<Vec<u8>>);
+        let value = Arc::new(vec![b'v'; SHARED_BYTES_MIN]);
         let write: [Write; 4] = [
             |reply, value| reply.bulk(value),
             |reply, value| reply.bulk_shared(value),

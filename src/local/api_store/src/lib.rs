@@ -30,6 +30,7 @@ pub mod lists;
 pub mod object;
 pub mod openapi;
 pub mod patch;
+#[deny(clippy::indexing_slicing)]
 pub mod protobuf;
 pub mod resource;
 pub mod schema;

@@ -93,7 +93,7 @@ fn shown(reply: &Reply) -> String {
 
 /// The kinds of a reply: that both speak the same protocol of COMMAND.
 fn kinds(reply: &Reply) -> String {
-    let kind = reply.head.first().map(|kind| char::from(*kind)).unwrap_or(' ');
+    let kind = reply.head.first().map_or(' ', |kind| char::from(*kind));
     let parts: Vec<String> = reply.elements.iter().take(1).map(kinds).collect();
     format!("{kind}{}", parts.join(""))
 }
