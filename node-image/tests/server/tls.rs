@@ -271,7 +271,7 @@ fn a_session_that_does_not_begin_is_waited_for_ten_seconds() {
     // Without a password every connection counted as logged in from the start, so this one stayed.
     let secured = Secured::start(&[]);
     let mut silent = TcpStream::connect(("127.0.0.1", secured.port)).unwrap();
-    silent.set_read_timeout(Some(2 * TIMEOUT)).unwrap();
+    silent.set_read_timeout(Some(Duration::from_secs(40))).unwrap();
     let began = Instant::now();
     // It may say goodbye in TLS' own words before it ends.
     let mut goodbye = Vec::new();

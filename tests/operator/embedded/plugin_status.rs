@@ -51,6 +51,11 @@ async fn status_shows_current_figures_and_marks_stale_ones() {
     redis::cmd("MSET").arg(pairs).exec(&mut node).unwrap();
 
     let status = |args: &[&str]| status(&kubernetes.kubeconfig, args);
+    // A node publishes its key count every 100 ms.
+    let written = Instant::now();
+    while !has_cell(&status(&["cache"]).0, "1234") {
+        assert!(written.elapsed() < Duration::from_secs(10), "the keys are never counted");
+    }
     for args in [&["cache"][..], &[], &["-A"], &["-v"]] {
         let (out, _) = status(args);
         assert!(has_cell(&out, "1234") && !out.contains('*'), "{args:?}: {out}");
