@@ -27,6 +27,12 @@ install_chart() {
 # end_to_end FILTER...: with --workspace, so that the features match and nothing is compiled again.
 end_to_end() {
   need tests
-  in_rig cargo test --offline --locked --workspace --test kubernetes -- \
-    --ignored --test-threads=1 --nocapture "$@"
+  local filter run=(cargo test --offline --locked --workspace --test kubernetes -- --ignored)
+  for filter; do
+    "${run[@]}" --list "$filter" 2>/dev/null | grep ': test$' || {
+      echo "no end-to-end test matches $filter"
+      return 1
+    }
+  done
+  in_rig "${run[@]}" --test-threads=1 --nocapture "$@"
 }

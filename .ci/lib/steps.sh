@@ -42,7 +42,6 @@ run_steps() {
     "step_${STEP//-/_}"
     echo "=== passed: $STEP in $((SECONDS - BEGAN)) s"
   done
-  echo "=== all $# steps passed in $SECONDS s"
 }
 
 make_once() (

@@ -23,6 +23,7 @@ make_tools() {
     command -v "${tool%%:*}" >/dev/null || missing+=("${tool##*:}")
   done
   python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
+  python3 -m pip --version || missing+=(python3-pip)
   if [ ${#missing[@]} -gt 0 ] || ! command -v promtool; then
     apt-get update -qq || true
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}"
