@@ -1,6 +1,6 @@
 //! What a blocked command needs from a key, derived from its request.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use holdfast_store::stream::StreamId;
 
@@ -18,7 +18,7 @@ pub(crate) enum Demand {
     /// XREAD. These waiters take nothing from each other, and are ordered by the id they are at.
     Stream,
     /// XREADGROUP, by the name of the group.
-    Group(Rc<[u8]>),
+    Group(Arc<[u8]>),
 }
 
 impl Demand {
@@ -33,7 +33,7 @@ impl Demand {
 }
 
 /// The GROUP option of a request that its command has accepted; the last one counts.
-fn group_name(args: &[Vec<u8>]) -> Option<Rc<[u8]>> {
+fn group_name(args: &[Vec<u8>]) -> Option<Arc<[u8]>> {
     let (mut at, mut name) = (1, None);
     while let Some(option) = args.get(at).filter(|word| !word.eq_ignore_ascii_case(b"streams")) {
         if option.eq_ignore_ascii_case(b"group") {
@@ -43,7 +43,7 @@ fn group_name(args: &[Vec<u8>]) -> Option<Rc<[u8]>> {
             at += if option.eq_ignore_ascii_case(b"noack") { 1 } else { 2 };
         }
     }
-    name.map(|name| Rc::from(name.as_slice()))
+    name.map(|name| Arc::from(name.as_slice()))
 }
 
 /// The id after which a blocked XREAD reads its key number `index`. The request ends with one id
