@@ -102,7 +102,7 @@ fn a_stream_that_was_abandoned_is_not_resumed() {
     let cluster = Cluster::create(3, 0, &[]);
     let (source, job) = (cluster.nodes[0].id(), "a".repeat(40));
     let mut link = cluster.nodes[2].open();
-    assert!(link.text("HOLDFAST ABANDON").starts_with("-ERR no slots"));
+    assert!(link.text("HOLDFAST ABANDON").starts_with("-ERR no slot import"));
     assert_eq!(link.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {job}")), "OK");
     assert_eq!(link.text("HOLDFAST ABANDON"), "OK");
     assert!(cluster.nodes[2].ask(&format!("HOLDFAST RESUME {job}")).starts_with("-ERR no such"));
