@@ -113,12 +113,13 @@ fn a_replica_whose_disk_takes_nothing_stops_reading_and_goes_on_when_it_may() {
         assert!(waiting() <= BOUND + (8 << 20), "{}", waiting());
         std::thread::sleep(Duration::from_millis(50));
     }
-    let offset = primary.info("master_repl_offset");
-    assert_ne!(replica.info("slave_repl_offset"), offset);
+    let offset = number(&primary, "master_repl_offset");
+    assert!(number(&replica, "slave_repl_offset") < offset);
     assert_eq!(replica.info("master_link_status"), "up");
     // Without the file nothing has to wait for it.
     assert_eq!(replica.ask("CONFIG SET appendonly no"), "OK");
-    until("all is applied", || (replica.info("slave_repl_offset") == offset).then_some(()));
+    // The primary's periodic PING may move the offset on meanwhile.
+    until("all is applied", || (number(&replica, "slave_repl_offset") >= offset).then_some(()));
     assert_eq!(replica.ask("DBSIZE"), KEYS.to_string());
 }
 
