@@ -1,5 +1,6 @@
 //! Lua scripts: the runtime, the script cache, and the running script.
 //!
+//! ```text
 //!   EVAL body --digest--> cache --function--> session --redis.call--> dispatch::from_script
 //!        `------------- recent -------------^
 //! ```
