@@ -16,6 +16,8 @@ if SETTINGS != "defaults":
     app.conf.worker_enable_remote_control = False
     # A connection error from the result backend can otherwise leave the worker alive but idle.
     app.conf.result_backend_always_retry = True
+    # Loses fewer tasks, but not none: Celery pops a task before it records it in `unacked`.
+    app.conf.task_acks_late = True
     # Tasks that the worker has prefetched when the server goes away stay in the hash `unacked`
     # until the visibility timeout, 1 hour by default. The sweep runs every 100 seconds by default.
     app.conf.broker_transport_options = {"visibility_timeout": 10, "unacked_restore_throttle": 1}
