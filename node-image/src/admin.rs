@@ -45,6 +45,7 @@ pub struct Facts {
     pub max_bytes: u64,
     pub clients: u64,
     pub clients_blocked: u64,
+    pub clients_relayed: u64,
     pub connections_accepted: u64,
     pub connections_refused: u64,
     pub commands: u64,

@@ -16,6 +16,7 @@ pub mod open_files;
 pub mod renamed;
 pub mod secrets;
 
+use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use std::path::PathBuf;
 
 use renamed::Renamed;
@@ -166,6 +167,25 @@ impl Config {
     /// True in cluster mode.
     pub fn cluster_enabled(&self) -> bool {
         self.yes(Name::ClusterEnabled)
+    }
+
+    /// How the cluster appears to clients. Outside cluster mode the directive has no effect.
+    pub fn client_mode(&self) -> ClientMode {
+        let word = if self.cluster_enabled() { self.text(Name::HoldfastMode) } else { "" };
+        ClientMode::named(word)
+    }
+
+    /// The number of databases that the store needs.
+    pub(crate) fn databases(&self) -> usize {
+        match self.client_mode() {
+            _ if !self.cluster_enabled() => self.size(Name::Databases),
+            ClientMode::Cluster => 1,
+            _ => self.standalone_databases(),
+        }
+    }
+
+    pub(crate) fn standalone_databases(&self) -> usize {
+        self.size(Name::Databases).min(STANDALONE_DATABASES_MAX)
     }
 
     /// `save` as (seconds, changes) pairs.

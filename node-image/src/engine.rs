@@ -15,6 +15,7 @@
 //! | [`replication`] | Serves replicas and follows a primary |
 //! | [`migration`] | Exports and imports the keys of migrating slots |
 //! | [`scripting`] | EVAL and functions |
+//! | `standalone` | Presents one shard as a plain server |
 //! | [`stats`] | Latency, slow log, and statistics per command and slot |
 
 pub mod acl;
@@ -31,5 +32,6 @@ pub mod reconfigure;
 pub mod replication;
 pub mod scripting;
 pub mod shutdown;
+pub(crate) mod standalone;
 pub mod stats;
 pub(crate) mod time_budget;

@@ -7,6 +7,7 @@
 pub(crate) mod buffered;
 pub mod listen;
 pub(crate) mod peer;
+pub(crate) mod relay;
 pub mod resolver;
 pub(crate) mod restore;
 pub mod tls;

@@ -98,6 +98,7 @@ impl EventLoop {
                 // Do not accept connections that would never be served.
                 core.listeners.clear();
                 self.last_words(core);
+                core.standalone.finish();
                 return code;
             }
         }
@@ -121,6 +122,7 @@ impl EventLoop {
         write_lease::on_turn(core);
         watch.passed("mailbox");
         self.serve_sockets(core);
+        accept::route_held(core);
         watch.passed("sockets");
         Self::resume_clients(core);
         dispatch::expire_blocked(core);

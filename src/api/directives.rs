@@ -79,7 +79,9 @@ const OWNED: &[(&str, &[Name])] = {
             N::ReplicaReadOnly, N::ReplicaIgnoreMaxmemory,
         ]),
         ("a pod must be able to start after a crash", &[N::AofLoadTruncated]),
-        ("a cluster has only database 0", &[N::Databases]),
+        ("set spec.databases instead", &[N::Databases]),
+        ("set spec.mode instead", &[N::HoldfastMode, N::ReadPort, N::TlsReadPort]),
+        ("set spec.arbiters instead", &[N::HoldfastArbiter]),
         ("it stalls the node, and exists only for tests", &[N::RdbKeySaveDelay, N::KeyLoadDelay]),
     ]
 };

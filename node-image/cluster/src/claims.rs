@@ -65,12 +65,14 @@ impl Node {
         if node == self.id {
             return;
         }
+        let ticket = self.next_ticket();
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if peer.config_epoch >= config_epoch {
             return;
         }
         peer.config_epoch = config_epoch;
         peer.epoch_since = self.now;
+        peer.owner_by = ticket;
         if peer.is_replica {
             peer.is_replica = false;
             peer.primary = None;
@@ -124,6 +126,10 @@ impl Node {
             return;
         }
         self.slots.assign(&won, claimer);
+        let ticket = self.next_ticket();
+        if let Some(peer) = self.peers.get_mut(&claimer).filter(|_| newcomer) {
+            peer.owner_by = ticket;
+        }
         for loser in losers {
             if newcomer && !self.slots.has_slots(loser) {
                 self.lease_passes(loser, claimer);
@@ -160,7 +166,8 @@ impl Node {
         shard_primary: NodeId,
     ) {
         let all_gone = !self.slots.has_slots(shard_primary);
-        let replaced = claimed.len() == lost.len();
+        // Another shard's primary may own exactly these slots too, at the end of its drain.
+        let replaced = claimed.len() == lost.len() && self.is_in_our_shard(claimer, true);
         if self.config.is(Mutant::KeepsItsSlots) && self.is_primary() {
             self.slots.assign(lost, self.id);
             return;
@@ -192,6 +199,8 @@ impl Node {
     pub(crate) fn resolve_epoch_collision(&mut self, header: &Header) {
         let both_primaries = self.is_primary() && header.replica_of.is_none();
         if !both_primaries
+            || self.config.arbiter
+            || self.is_arbiter(header.sender)
             || header.config_epoch != self.config_epoch
             || header.sender <= self.id
             || self.disk_failed.is_some()

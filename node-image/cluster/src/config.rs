@@ -81,6 +81,8 @@ pub struct Config {
     pub boot_id: BootId,
     /// `holdfast-cluster-id`.
     pub cluster_id: Option<ClusterId>,
+    /// `holdfast-arbiter`: this node only votes. It holds no data and clients never see it.
+    pub arbiter: bool,
     /// `cluster-allow-foreign-nodes`: nodes without our cluster id may join.
     pub allow_foreign_nodes: bool,
     /// `cluster-node-timeout`, milliseconds.
@@ -138,6 +140,7 @@ impl Default for Config {
         Self {
             boot_id: BootId::default(),
             cluster_id: None,
+            arbiter: false,
             allow_foreign_nodes: false,
             node_timeout_ms: 15_000,
             lease_ms: 400,

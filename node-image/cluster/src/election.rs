@@ -169,7 +169,7 @@ impl Node {
     /// True if all voters are Holdfast nodes.
     fn own_voters(&self) -> bool {
         let ours = |id: NodeId| self.peers.get(&id).is_none_or(|peer| peer.kind == Kind::Ours);
-        self.slots.owners().all(ours)
+        !self.voters().has_primaries() || self.slots.owners().all(ours)
     }
 
     /// How many replicas of the same primary go first because their offset is higher. If votes
@@ -283,7 +283,7 @@ impl Node {
     }
 
     fn count_and_retry(&mut self, reason: Reason) {
-        let majority = self.votes_to_win();
+        let has_won = self.has_won();
         let (now, durable) = (self.now, self.durable);
         let asks_once = self.config.is(Mutant::NeverAsksAgain);
         let retry_ms = if self.own_voters() {
@@ -292,7 +292,7 @@ impl Node {
             (self.config.node_timeout_ms * 4).max(4000)
         };
         let Some(asked) = &mut self.election.asked else { return };
-        if asked.votes.len() >= majority {
+        if has_won {
             let epoch = asked.epoch;
             self.win(epoch);
             return;
@@ -316,7 +316,7 @@ impl Node {
             let votes = asked.votes.clone();
             let links = self.links_where(|id| {
                 let ours = self.peers.get(&id).is_some_and(|peer| peer.kind == Kind::Ours);
-                ours && self.votes(id) && !votes.contains(&id)
+                ours && self.may_vote(id) && !votes.contains(&id)
             });
             self.send_vote_request(reason, &links, None);
         }
@@ -333,12 +333,14 @@ impl Node {
         }
     }
 
-    fn votes_to_win(&self) -> usize {
-        self.majority() - usize::from(self.config.is(Mutant::WinsWithoutMajority))
+    fn has_won(&self) -> bool {
+        let spared = usize::from(self.config.is(Mutant::WinsWithoutMajority));
+        let asked = self.election.asked.as_ref();
+        asked.is_some_and(|asked| self.votes_missing(&asked.votes.iter().copied()) <= spared)
     }
 
     pub(crate) fn vote_received(&mut self, header: &Header) {
-        if !self.votes(header.sender) {
+        if !self.may_vote(header.sender) {
             return;
         }
         if let Some(asked) = &mut self.election.asked

@@ -9,6 +9,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::command::{ClusterCommand, Reply, SlotChange};
 use crate::config::ClientListener;
 use crate::election::Election;
+use crate::electorate::Electorate;
 use crate::event::{CommandFacts, Ticket, Token};
 use crate::health::Health;
 use crate::node::Node;
@@ -45,6 +46,15 @@ impl Node {
 
     fn execute(&mut self, command: ClusterCommand, facts: CommandFacts) -> Outcome {
         match command {
+            ClusterCommand::AddSlots(_)
+            | ClusterCommand::SetSlots { .. }
+            | ClusterCommand::ClaimSlots { .. }
+            | ClusterCommand::Replicate(_)
+                if self.config.arbiter =>
+            {
+                Err("ERR This node is an arbiter and cannot hold data".to_owned())
+            }
+            ClusterCommand::Voters(arbiters) => self.propose_voters(arbiters),
             ClusterCommand::Meet { ip, port, bus_port } => {
                 self.start_handshake(ip, port, bus_port, true, false);
                 Ok(Reply::Ok)
@@ -95,7 +105,7 @@ impl Node {
             ClusterCommand::Links => Reply::Links(self.link_lines()),
             ClusterCommand::CountFailureReports(id) => {
                 self.known(id)?;
-                Reply::Integer(self.count_reports(id) as i64)
+                Reply::Integer(self.reporters(id).len() as i64)
             }
             ClusterCommand::Replicas(id) => {
                 self.known(id)?;
@@ -210,7 +220,7 @@ impl Node {
         if self.known(id).is_err() {
             return Err(format!("ERR I don't know about node {id}"));
         }
-        if self.is_replica_node(id) {
+        if self.is_replica_node(id) || self.is_arbiter(id) {
             Err("ERR Target node is not a master".to_owned())
         } else {
             Ok(())
@@ -219,7 +229,7 @@ impl Node {
 
     fn set_slots_node(&mut self, slots: &SlotSet, to: NodeId, facts: CommandFacts) -> Outcome {
         self.known(to)?;
-        if self.is_replica_node(to) {
+        if self.is_replica_node(to) || self.is_arbiter(to) {
             return Err("ERR Target node is not a master".to_owned());
         }
         let own = self.slots.of(self.id);
@@ -310,7 +320,7 @@ impl Node {
         if id == self.id {
             return Err("ERR Can't replicate myself".to_owned());
         }
-        if self.is_replica_node(id) {
+        if self.is_replica_node(id) || self.is_arbiter(id) {
             return Err("ERR I can only replicate a master, not a replica.".to_owned());
         }
         if self.is_primary() && (self.slots.has_slots(self.id) || facts.keys > 0) {
@@ -382,6 +392,7 @@ impl Node {
         self.importing.clear();
         self.transit = Transit::default();
         self.health = Health::default();
+        self.electorate = Electorate::default();
         self.lame = false;
         self.had_slots_at_start = false;
         self.shard = ShardId(self.rng.bytes());

@@ -4,7 +4,7 @@
 //! Holdfast nodes (`failure_detector.rs`), or a refused connection, which shows that the process is
 //! gone.
 //!
-//! FAIL is the opinion of a majority of the primaries that own slots. The node that counts the
+//! FAIL is the opinion of a majority of the voters (`electorate.rs`). The node that counts the
 //! majority broadcasts a FAIL packet. `HOLDFAST DEAD` also sets FAIL: with it, the operator reports
 //! that a specific incarnation of a node has exited. For what follows, see `election.rs`.
 
@@ -41,12 +41,12 @@ pub(crate) struct Suspicions {
 }
 
 impl Node {
-    /// A primary that owns slots: it votes, and its reports count.
+    /// A primary that owns slots. Unless arbiters vote instead, its votes and reports count.
     pub(crate) fn votes(&self, id: NodeId) -> bool {
         self.slots.has_slots(id) && !self.peers.get(&id).is_some_and(|peer| peer.is_replica)
     }
 
-    /// How many votes make a majority.
+    /// How many primaries make a majority.
     pub(crate) fn majority(&self) -> usize {
         self.slots.size() / 2 + 1
     }
@@ -153,14 +153,15 @@ impl Node {
         }
     }
 
-    /// How many other primaries report that a node is failing.
-    pub(crate) fn count_reports(&mut self, id: NodeId) -> usize {
+    /// The other voters that report that a node is failing.
+    pub(crate) fn reporters(&mut self, id: NodeId) -> Vec<NodeId> {
         let limit = self.config.node_timeout_ms * REPORT_TIMEOUTS;
         let now = self.now;
-        let Some(peer) = self.peers.get_mut(&id) else { return 0 };
+        let Some(peer) = self.peers.get_mut(&id) else { return Vec::new() };
         peer.reports.retain(|_, at| now.since(*at) <= limit);
-        let reporters: Vec<_> = peer.reports.keys().copied().collect();
-        reporters.into_iter().filter(|reporter| self.votes(*reporter)).count()
+        let mut reporters: Vec<_> = peer.reports.keys().copied().collect();
+        reporters.retain(|reporter| self.may_vote(*reporter));
+        reporters
     }
 
     /// Promotes PFAIL to FAIL when a majority agrees.
@@ -168,9 +169,11 @@ impl Node {
         if !self.peers.get(&id).is_some_and(|peer| peer.pfail && !peer.failed()) {
             return;
         }
-        let own_word = usize::from(self.is_primary() && self.votes(self.id));
-        let majority = if self.config.is(Mutant::AccusesAlone) { 1 } else { self.majority() };
-        if self.count_reports(id) + self.count_witnesses(id) + own_word < majority {
+        let mut agreeing = self.reporters(id);
+        agreeing.extend(self.witnesses(id));
+        agreeing.extend((self.is_primary() && self.may_vote(self.id)).then_some(self.id));
+        let is_alone_enough = self.config.is(Mutant::AccusesAlone) && !agreeing.is_empty();
+        if self.votes_missing(&agreeing.into_iter()) > 0 && !is_alone_enough {
             return;
         }
         self.counters.failures_seen += 1;
@@ -209,7 +212,7 @@ impl Node {
             header.current_epoch < self.current_epoch
                 && peer.kind == Kind::Ours
                 && peer.well()
-                && self.votes(self.id)
+                && self.may_vote(self.id)
                 && self.now.since(peer.heard) < self.config.silence_ms / 2
         };
         if self.peers.get(&id).is_some_and(|peer| !peer.failed() && !is_outdated(peer)) {

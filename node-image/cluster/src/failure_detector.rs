@@ -174,9 +174,14 @@ impl Node {
         }
     }
 
+    /// True if this node probes the primaries.
+    fn probes(&self) -> bool {
+        self.config.arbiter || self.owns_as_told()
+    }
+
     /// Probes the other voters, unless a lease request has just done so.
     pub(crate) fn step_beats(&mut self) {
-        if self.config.silence_ms == 0 || self.now < self.awake.next_beat || !self.owns_as_told() {
+        if self.config.silence_ms == 0 || self.now < self.awake.next_beat || !self.probes() {
             return;
         }
         let voters = self.whom_to_ask(true);
@@ -278,7 +283,7 @@ impl Node {
     pub(crate) fn suspect_without_pulse(&mut self) {
         let (least_ms, now) = (self.config.silence_ms, self.now);
         let most_ms = self.config.node_timeout_ms;
-        let asks = least_ms > 0 && self.owns_as_told() && !self.is_being_made();
+        let asks = least_ms > 0 && self.probes() && !self.is_being_made();
         let mut silent = Vec::new();
         let mut lost = Vec::new();
         for (id, peer) in self.peers.iter_mut() {

@@ -23,7 +23,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_wire::bus::{Body, Header, Heartbeat, Packet};
+use holdfast_wire::bus::{Body, Header, Heartbeat, Packet, flags};
 use holdfast_wire::id::NodeId;
 
 use crate::event::LinkId;
@@ -161,6 +161,7 @@ impl Node {
             bus_port: address.port(),
             second_port: header.second_port,
             kind: if header.ours { Kind::Ours } else { Kind::Foreign },
+            is_arbiter: header.ours && header.flags & flags::ARBITER != 0,
             extensions: header.extensions,
             link: Some(link),
             pong_received: self.now,

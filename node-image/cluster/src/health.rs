@@ -1,7 +1,7 @@
 //! `cluster_state`: whether this node serves clients.
 //!
 //! It does while every slot is covered (unless partial coverage is allowed) and a majority of the
-//! primaries that own slots is reachable. A primary that was partitioned, or that restarts with
+//! voters is reachable. A primary that was partitioned, or that restarts with
 //! slots in nodes.conf, waits briefly before it serves: it may have been replaced, and the news
 //! takes time to arrive.
 
@@ -43,9 +43,12 @@ impl Node {
     pub(crate) fn judge_health(&mut self) {
         let now = self.now;
         let gone = self.peers.iter().filter(|(_, peer)| self.is_gone(peer));
-        let voters_gone = gone.filter(|(id, _)| self.slots.has_slots(**id)).count();
-        let majority = self.slots.size() - voters_gone >= self.majority();
-        let is_covered = self.slots.is_complete() && voters_gone == 0;
+        let owners_gone = gone.filter(|(id, _)| self.slots.has_slots(**id)).count();
+        let mut voters = self.other_voters();
+        voters.retain(|id| !self.peers.get(id).is_some_and(|peer| self.is_gone(peer)));
+        voters.extend(self.may_vote(self.id).then_some(self.id));
+        let majority = self.votes_missing(&voters.iter().copied()) == 0;
+        let is_covered = self.slots.is_complete() && owners_gone == 0;
         // Only a node that served, in this incarnation or the last, has clients with an old view.
         if !majority && (self.health.served || self.had_slots_at_start) {
             self.health.minority_at = Some(now);

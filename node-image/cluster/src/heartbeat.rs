@@ -125,6 +125,7 @@ impl Node {
             forgotten: if modern { self.forgotten_told() } else { Vec::new() },
             holdfast: ours.then(|| self.own_introduction()),
             external: name(&self.config.external, ours),
+            voters: ours.then(|| self.electorate.announcement()),
             unknown: 0,
         };
         Heartbeat { gossip, extensions }
@@ -236,7 +237,7 @@ impl Node {
     fn learn_of_member(&mut self, sender: NodeId, entry: &Gossip) {
         let now = self.now;
         let failing = entry.flags & (flags::FAIL | flags::PFAIL) != 0;
-        if self.votes(sender) {
+        if self.may_vote(sender) {
             if failing {
                 self.report_failure(entry.node, sender);
             } else {
@@ -273,6 +274,7 @@ impl Node {
             bus_port: entry.bus_port,
             second_port: entry.second_port,
             is_replica: entry.flags & flags::REPLICA != 0,
+            is_arbiter: entry.flags & flags::ARBITER != 0,
             pong_received: self.now,
             heard: self.now,
             lease_after: self.now.plus(promise_ms(self.lease_ms())),

@@ -102,7 +102,7 @@ impl Node {
 
     /// Processes the header of a member's packet of any type.
     fn hear(&mut self, header: &Header, is_its_link: bool) {
-        let now = self.now;
+        let (now, ticket) = (self.now, self.next_ticket());
         if header.current_epoch > self.current_epoch {
             self.current_epoch = header.current_epoch;
             self.save = true;
@@ -119,9 +119,14 @@ impl Node {
         peer.takes_light = header.flags & flags::LIGHT != 0 && (is_its_link || peer.takes_light);
         peer.no_failover = header.flags & flags::NO_FAILOVER != 0;
         peer.told_epoch = peer.told_epoch.max(header.current_epoch);
+        let is_arbiter = header.ours && header.flags & flags::ARBITER != 0;
+        if std::mem::replace(&mut peer.is_arbiter, is_arbiter) != is_arbiter {
+            (self.save, self.reroute) = (true, true);
+        }
         if header.config_epoch > peer.config_epoch {
             peer.config_epoch = header.config_epoch;
             peer.epoch_since = now;
+            peer.owner_by = ticket;
             if header.replica_of.is_none() {
                 self.drop_unclaimed(header.sender, &header.slots);
             }
@@ -160,6 +165,9 @@ impl Node {
             return;
         }
         self.learn_extensions(header.sender, &heartbeat.extensions);
+        if heartbeat.extensions.holdfast.is_some() {
+            self.learn_voters(header, heartbeat.extensions.voters.as_ref());
+        }
         self.learn_shard(header);
         self.learn_forgotten(header.sender, &heartbeat.extensions.forgotten);
         match beat {

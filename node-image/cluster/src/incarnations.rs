@@ -23,6 +23,7 @@
 use holdfast_wire::bus::{Body, Holdfast, Packet};
 use holdfast_wire::id::{BootId, NodeId};
 
+use crate::electorate::PeerVoters;
 use crate::event::LinkId;
 use crate::mutant::Mutant;
 use crate::node::Node;
@@ -85,6 +86,7 @@ impl Node {
         }
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.boot = Some(boot);
+            peer.voting = PeerVoters::default();
         }
         true
     }

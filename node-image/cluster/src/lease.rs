@@ -32,18 +32,23 @@
 //! `CLUSTER FAILOVER TAKEOVER` needs no majority. Whoever issues it vouches that the old primary is
 //! dead, and the new primary's own vote counts at once. Leases are off with fewer than three
 //! voters, or if a voter does not support them.
+//!
+//! Arbiters (`electorate.rs`) are never replaced by an election, so they need no standing, and
+//! every lease needs two of the three. TAKEOVER does not bypass them.
 
-use std::net::SocketAddr;
+mod revocation;
 
 use holdfast_wire::bus::lease::{self, Step};
 use holdfast_wire::id::NodeId;
+use holdfast_wire::voters::{ARBITERS, VoterSet};
 use smallvec::SmallVec;
 
+use crate::electorate::ARBITER_MAJORITY;
 use crate::event::{LinkId, Millis};
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::{Kind, LinkPeer, Peer};
-use crate::ready::{LogLevel, Send};
+use crate::ready::Send;
 use crate::sorted_map::SortedMap;
 use crate::votes::HOLD_OURS_MS;
 
@@ -129,8 +134,8 @@ impl Node {
         self.config.lease_ms.min(silence_ms * 2 / 3)
     }
 
-    /// True if leases are in use: there are enough voters, and none is known to lack support.
-    fn has_leases(&self) -> bool {
+    /// True if the primaries can grant leases: there are enough, and none is known to lack support.
+    fn primaries_grant(&self) -> bool {
         let knows = |peer: &Peer| match peer.kind {
             Kind::Foreign => false,
             Kind::Ours => peer.leases.unwrap_or(true),
@@ -150,8 +155,10 @@ impl Node {
         }
     }
 
+    /// The other primaries that own slots, and the arbiters.
     pub(crate) fn other_voters(&self) -> Vec<NodeId> {
-        self.slots.owners().filter(|id| *id != self.id).collect()
+        let arbiters = self.peers.iter().filter(|(_, peer)| peer.is_arbiter).map(|(id, _)| *id);
+        self.slots.owners().filter(|id| *id != self.id).chain(arbiters).collect()
     }
 
     /// Requests a lease when one is due, and publishes the current lease.
@@ -159,11 +166,11 @@ impl Node {
         let now = self.now;
         self.count_voters();
         let owns = self.owns_as_told();
-        let votes = owns && !self.leases.entering;
+        let votes = self.config.arbiter || owns && !self.leases.entering;
         self.leases.voter_since = votes.then(|| self.leases.voter_since.unwrap_or(now));
         self.leases.given.retain(|_, until| *until > now);
         let claims = self.is_primary() && self.slots.has_slots(self.id);
-        if !claims || !self.has_leases() {
+        if !claims || !(self.voters().has_arbiters() || self.primaries_grant()) {
             if self.told.is_none() {
                 self.leases.entering = false;
             }
@@ -212,7 +219,26 @@ impl Node {
         }
     }
 
+    /// Until when a majority in every set of voters has granted a lease.
     fn leave_until(&self) -> Millis {
+        let until = |set: &VoterSet| match set.arbiters {
+            Some(arbiters) => {
+                let mut sent = arbiters.map(|id| self.leases.grants.get(&id).copied());
+                let (_, last, _) = sent.select_nth_unstable(ARBITERS - ARBITER_MAJORITY);
+                last.map_or(Millis(0), |sent| sent.plus(self.lease_ms()))
+            }
+            None if self.primaries_grant() => self.granted_by_primaries(),
+            None => self.now.plus(self.lease_ms()),
+        };
+        self.voter_sets().iter().map(until).min().unwrap_or_default()
+    }
+
+    /// True if a voter has recognized this node's slots, in reply to a request sent after `since`.
+    pub(crate) fn is_known_to(&self, voter: NodeId, since: Millis) -> bool {
+        self.leases.known.get(&voter).is_some_and(|sent| *sent > since)
+    }
+
+    fn granted_by_primaries(&self) -> Millis {
         let entering = self.leases.entering;
         let granted =
             self.holds_until(&self.leases.grants, self.lease_majority() - usize::from(!entering));
@@ -321,7 +347,13 @@ impl Node {
     fn knows_as_owner(&self, asked: &lease::Lease) -> bool {
         let Some(peer) = self.peers.get(&asked.sender) else { return false };
         let voted = |(_, at): (NodeId, Millis)| self.now.since(at) < HOLD_OURS_MS;
+        // Otherwise a restart could make this node recognize the predecessor again.
+        let is_stored = self.durable >= peer.owner_by.min(self.ticket)
+            || !self.voters().has_arbiters()
+            || self.config.is(Mutant::GrantsBeforePersist);
         self.leases.voter_since.is_some()
+            && is_stored
+            && self.shares_voters(peer)
             && !peer.is_replica
             && self.slots.has_slots(asked.sender)
             && !peer.failed()
@@ -339,7 +371,7 @@ impl Node {
         let waited = |since: Millis| self.now.since(since) >= wait_ms;
         let after = self.peers.get(&asker).map(|peer| peer.lease_after);
         self.leases.voter_since.is_some_and(waited)
-            && self.leases.standing > self.now
+            && (self.config.arbiter || self.leases.standing > self.now)
             && after.is_some_and(|after| self.now >= after)
             // A node that never replies is not receiving. A grant would only delay its successor.
             && self.silence_of(asker) <= self.lease_ms()
@@ -350,7 +382,7 @@ impl Node {
         if answer.step == Step::Here
             || asked_at < self.leases.asked_from
             || asked_at > self.now
-            || !self.votes(answer.sender)
+            || !self.may_vote(answer.sender)
         {
             return;
         }
@@ -380,16 +412,17 @@ impl Node {
 
     /// `successor` took all slots of `predecessor`, so it waits until our grant to that expires.
     pub(crate) fn lease_passes(&mut self, predecessor: NodeId, successor: NodeId) {
+        let before = self.peers.get(&predecessor);
         // A node that restarted without data acknowledges nothing, whatever it was granted.
-        if self.peers.get(&predecessor).is_some_and(|peer| peer.lame) {
-            return;
-        }
-        let Some(until) = self.leases.given.get(&predecessor).copied() else { return };
-        if let Some(peer) = self.peers.get_mut(&successor)
+        let given = self.leases.given.get(&predecessor).filter(|_| !before.is_some_and(|p| p.lame));
+        // The predecessor may itself still be waiting for an earlier primary's grant to expire.
+        let inherited = before.and_then(|peer| Some((peer.lease_after, peer.lease_waits_for?)));
+        let wait = inherited.max(given.map(|until| (*until, predecessor)));
+        if let (Some(peer), Some((until, holder))) = (self.peers.get_mut(&successor), wait)
             && until > peer.lease_after
         {
             peer.lease_after = until;
-            peer.lease_waits_for = Some(predecessor);
+            peer.lease_waits_for = Some(holder);
         }
     }
 
@@ -429,60 +462,5 @@ impl Node {
         // Requests sent in the same millisecond cannot be ordered, so skip this one.
         self.leases.asked_from = self.now.plus(1);
         self.leases.next_ask = self.leases.asked_from;
-    }
-
-    /// Revokes our grant to a node that can no longer use it: its process has exited, or it has
-    /// announced that it has no slots.
-    pub(crate) fn lease_is_over(&mut self, id: NodeId) {
-        if self.leases.given.remove(&id).is_none() {
-            return;
-        }
-        // Successors that are waiting for this grant can stop waiting.
-        let successors = self.peers.values_mut().filter(|peer| peer.lease_after > self.now);
-        for peer in successors {
-            if peer.lease_waits_for == Some(id) {
-                peer.lease_after = self.now;
-            }
-        }
-        self.log(LogLevel::Debug, format!("Node {id} has exited. Its write lease is revoked."));
-    }
-
-    /// Probes a member's client ports after its bus port refused a connection. A firewall may block
-    /// only the bus, so its grant is void only if the client ports refuse too. Only the lease
-    /// depends on the result.
-    pub(crate) fn knock(&mut self, id: NodeId) {
-        let knocks = self.links.values().any(|link| link.far == LinkPeer::Knock(id));
-        if knocks || !self.leases.given.contains_key(&id) {
-            return;
-        }
-        let Some(peer) = self.peers.get_mut(&id) else { return };
-        let Some(ip) = peer.ip else { return };
-        let ports = [peer.port, peer.second_port].into_iter().filter(|port| *port != 0);
-        let ports: Vec<u16> = ports.collect();
-        peer.ports_left = Some(ports.len()).filter(|count| *count > 0);
-        for port in ports {
-            self.open(LinkPeer::Knock(id), SocketAddr::new(ip, port));
-        }
-    }
-
-    /// A client port refused the connection too.
-    pub(crate) fn port_refused(&mut self, id: NodeId) {
-        if let Some(left) = self.peers.get_mut(&id).and_then(|peer| peer.ports_left.as_mut()) {
-            *left = left.saturating_sub(1);
-        }
-        self.lease_of_the_dead(id);
-    }
-
-    /// Revokes a member's grant once its process is proven dead: all its ports have refused
-    /// connections, and no link with it is left.
-    pub(crate) fn lease_of_the_dead(&mut self, id: NodeId) {
-        let refuses = |peer: &Peer| peer.refused && peer.ports_left == Some(0);
-        let refused = self.peers.get(&id).is_some_and(refuses);
-        let speaks = self.links.values().any(|link| {
-            link.connected && matches!(link.far, LinkPeer::Inbound(Some(node)) if node == id)
-        });
-        if refused && !speaks && self.link_of(id).is_none() {
-            self.lease_is_over(id);
-        }
     }
 }

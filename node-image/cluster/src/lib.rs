@@ -30,6 +30,7 @@ pub mod config;
 pub mod counters;
 mod durability_gate;
 mod election;
+mod electorate;
 pub mod event;
 mod execute;
 mod failure;

@@ -247,6 +247,7 @@ impl Node {
         bits |= if primary.is_some() { flags::REPLICA } else { flags::PRIMARY };
         bits |= if self.config.replica_no_failover { flags::NO_FAILOVER } else { 0 };
         bits |= if self.migrate_to { flags::MIGRATE_TO } else { 0 };
+        bits |= if self.config.arbiter { flags::ARBITER } else { 0 };
         let paused = self.manual.paused_offset.filter(|_| primary.is_none());
         let (port, second_port) = self.config.ports.for_bus(self.config.tls_cluster);
         Header {

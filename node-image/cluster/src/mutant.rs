@@ -41,10 +41,30 @@ pub enum Mutant {
     DeniesItsClaim,
     /// Runs for election without knowing the outcome of its primary's slot migration.
     IgnoresPromises,
+    /// Needs only the newest set of voters during a change.
+    CountsOnlyNewVoters,
+    /// Needs only the oldest set of voters during a change.
+    CountsOnlyOldVoters,
+    /// Votes for, and grants leases to, a node that lacks one of its voter sets.
+    IgnoresOutdatedVoters,
+    /// Never persists its voter sets.
+    ForgetsItsVoters,
+    /// Retires voters that can still elect a node that missed the change.
+    RetiresUnfencedVoters,
+    /// Relies on new voters before they know who owns the slots.
+    TrustsNewVoters,
+    /// Retires voters without the confirmation of the other owners.
+    RetiresVotersAlone,
+    /// Returns the votes to the primaries while a data node is away.
+    ForgetsAbsentNodes,
+    /// Continues an election after some of its voters were retired.
+    KeepsVotesOfRetiredEpoch,
+    /// Grants a lease to a successor whose claim is not on its disk.
+    GrantsBeforePersist,
 }
 
 impl Mutant {
-    /// All mutants.
+    /// The mutants of elections and leases among primaries.
     pub const ALL: [Self; 17] = [
         Self::VotesTwice,
         Self::SendsBeforePersist,
@@ -63,6 +83,20 @@ impl Mutant {
         Self::HearsEveryLife,
         Self::DeniesItsClaim,
         Self::IgnoresPromises,
+    ];
+
+    /// The mutants that need a cluster with arbiters.
+    pub const OF_ARBITERS: [Self; 10] = [
+        Self::CountsOnlyNewVoters,
+        Self::CountsOnlyOldVoters,
+        Self::IgnoresOutdatedVoters,
+        Self::ForgetsItsVoters,
+        Self::RetiresUnfencedVoters,
+        Self::TrustsNewVoters,
+        Self::RetiresVotersAlone,
+        Self::ForgetsAbsentNodes,
+        Self::KeepsVotesOfRetiredEpoch,
+        Self::GrantsBeforePersist,
     ];
 }
 

@@ -19,6 +19,7 @@ use crate::config::{ClientListener, Config};
 use crate::counters::Counters;
 use crate::durability_gate::Announced;
 use crate::election::{Election, LastVote};
+use crate::electorate::Electorate;
 use crate::event::{Event, LinkId, Millis, ReplicationFacts, Ticket};
 use crate::failure::Suspicions;
 use crate::failure_detector::{MembershipGrowth, ProbeClock};
@@ -92,6 +93,7 @@ pub struct Node {
     pub(crate) had_slots_at_start: bool,
     pub(crate) health: Health,
     pub(crate) leases: Leases,
+    pub(crate) electorate: Electorate,
     pub(crate) election: Election,
     pub(crate) manual: ManualFailover,
     pub(crate) leaving: Option<Shutdown>,
@@ -169,6 +171,7 @@ impl Node {
             lame: false,
             health: Health::default(),
             leases: Leases::of(saved.entering),
+            electorate: Electorate::of(saved.voters),
             election: Election::default(),
             manual: ManualFailover::default(),
             leaving: None,
@@ -319,6 +322,7 @@ impl Node {
         self.step_manual_failover();
         self.step_election();
         self.step_leaving();
+        self.step_voters();
         self.step_lease();
         self.step_beats();
         self.tell_suspicions();

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! The cluster id identifies the cluster that the volume belongs to (`foreign_volume.rs`). The
-//! edition increases with each saved text, which tells the newer of two copies.
+//! edition increases with each saved text, which tells the newer of two copies. With arbiters there
+//! is a variable `voters`, and their addresses end in `,arbiter=yes`.
 //!
 //! Volatile fields (timestamps, PFAIL flags, link states) are written as constants. Equal state
 //! then gives equal text, and redundant writes can be skipped. Unknown fields are ignored. A
@@ -21,6 +22,7 @@ use std::net::IpAddr;
 
 use holdfast_wire::id::{ClusterId, NodeId, ShardId};
 use holdfast_wire::slot::{Slot, SlotSet};
+use holdfast_wire::voters::Voters;
 
 use crate::event::{Millis, Ticket};
 use crate::mutant::Mutant;
@@ -54,6 +56,7 @@ pub(crate) struct Saved {
     pub(crate) migrating: BTreeMap<Slot, NodeId>,
     pub(crate) importing: BTreeMap<Slot, NodeId>,
     pub(crate) transit: Transit,
+    pub(crate) voters: Voters,
     /// It replaced its primary and had no lease since.
     pub(crate) entering: bool,
     /// It was moved to another shard and has no copy of that shard's data yet.
@@ -99,7 +102,7 @@ pub(crate) fn print(node: &Node) -> String {
             peer.ip.map(|ip| ip.to_string()).unwrap_or_default(),
             peer.port,
             peer.bus_port,
-            aux(&peer.hostname, peer.shard),
+            aux(&peer.hostname, peer.shard) + if peer.is_arbiter { ",arbiter=yes" } else { "" },
             peer.primary.map_or_else(|| "-".to_owned(), |id| id.to_string()),
             peer.config_epoch,
             slot_words(&node.slots.of(*id)),
@@ -110,6 +113,9 @@ pub(crate) fn print(node: &Node) -> String {
     text += if node.leases.entering { " leaseEntry 1" } else { "" };
     text += if node.reigns.has_foreign_data { " foreignData 1" } else { "" };
     text += &node.transit.words();
+    if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
+        text += &format!(" voters {}", node.voters());
+    }
     text += &node.cluster.map(|id| format!(" clusterId {id}")).unwrap_or_default();
     text
 }
@@ -198,6 +204,10 @@ fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str>
             saved.cluster = Some(value.parse().map_err(|_| "invalid cluster id")?);
             continue;
         }
+        if *name == "voters" {
+            saved.voters = value.parse().map_err(|_| "invalid voters")?;
+            continue;
+        }
         let value = value.parse().map_err(|_| "a variable is not a number");
         match *name {
             "currentEpoch" => saved.current_epoch = value?,
@@ -270,6 +280,7 @@ fn read_address(word: &str) -> Result<Peer, &'static str> {
     let hostname = parts.next().unwrap_or_default().to_owned();
     let mut peer = Peer { ip, port, bus_port, hostname, ..Peer::default() };
     for part in parts {
+        peer.is_arbiter |= part == "arbiter=yes";
         if let Some(("shard-id", shard)) = part.split_once('=') {
             peer.shard = Some(shard.parse().map_err(|_| "invalid shard id")?);
         }

@@ -6,7 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use holdfast_wire::bus::flags;
 use holdfast_wire::id::{BootId, NodeId, ShardId};
 
-use crate::event::{LinkId, Millis};
+use crate::electorate::PeerVoters;
+use crate::event::{LinkId, Millis, Ticket};
 use crate::failure_detector::PeerTiming;
 use crate::witness::Unanswered;
 
@@ -37,6 +38,11 @@ pub(crate) struct Peer {
     /// It reports being a replica. Its primary may still be unknown to us.
     pub(crate) is_replica: bool,
     pub(crate) primary: Option<NodeId>,
+    /// It only votes, and is hidden from clients.
+    pub(crate) is_arbiter: bool,
+    pub(crate) voting: PeerVoters,
+    /// The save that first has it as an owner of slots, with its present config epoch.
+    pub(crate) owner_by: Ticket,
     pub(crate) config_epoch: u64,
     /// The highest current epoch that it has announced.
     pub(crate) told_epoch: u64,
@@ -116,6 +122,7 @@ impl Peer {
         set(flags::NO_ADDRESS, self.ip.is_none());
         set(flags::NO_FAILOVER, self.no_failover);
         set(flags::MIGRATE_TO, self.migrate_to);
+        set(flags::ARBITER, self.is_arbiter);
         bits
     }
 }

@@ -19,7 +19,8 @@ impl Node {
         let shard = self.primary.unwrap_or(self.id);
         let peer = |id: NodeId| self.peers.get(&id);
         let hears = |id: NodeId| {
-            !sharded || id == shard || peer(id).is_some_and(|peer| peer.primary == Some(shard))
+            let is_near = id == shard || peer(id).is_some_and(|peer| peer.primary == Some(shard));
+            if sharded { is_near } else { !self.is_arbiter(id) }
         };
         let is_light = |id: NodeId| peer(id).is_some_and(|peer| peer.takes_light);
         let light = self.links_where(|id| hears(id) && is_light(id));

@@ -153,7 +153,7 @@ impl Node {
 
     /// Whether a primary's data continues this node's history, according to shard ids. Redis 7.0
     /// has none, so there only a node that took exactly our primary's slots is its successor.
-    fn is_in_our_shard(&self, primary: NodeId, replaced: bool) -> bool {
+    pub(crate) fn is_in_our_shard(&self, primary: NodeId, replaced: bool) -> bool {
         let shard_of = |id: NodeId| self.peers.get(&id).and_then(|peer| peer.shard);
         let is_ours_known = self.primary.is_none_or(|before| shard_of(before).is_some());
         match shard_of(primary).filter(|_| is_ours_known) {

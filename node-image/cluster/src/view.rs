@@ -3,6 +3,7 @@
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot};
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
+use holdfast_wire::voters::VotingState;
 
 use crate::command::{Endpoint, LinkLine, Shard, ShardNode, SlotRange};
 use crate::config::{ClientListener, Config, EndpointType, Ports};
@@ -40,6 +41,11 @@ impl Node {
         })
     }
 
+    /// The peers that clients may see: all but the arbiters.
+    fn visible_peers(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
+        self.peers.iter().filter(|(_, peer)| !peer.is_arbiter).map(|(id, peer)| (*id, peer))
+    }
+
     /// The client ports of a peer.
     pub(crate) fn ports_of(&self, peer: &Peer) -> Ports {
         Ports::from_bus(peer.port, peer.second_port, self.config.tls_cluster)
@@ -62,7 +68,7 @@ impl Node {
 
     pub(crate) fn build_routing(&self) -> SlotMap {
         let mut map = SlotMap::empty(self.id);
-        let mut ids: Vec<_> = self.peers.keys().copied().chain([self.id]).collect();
+        let mut ids: Vec<_> = self.visible_peers().map(|(id, _)| id).chain([self.id]).collect();
         ids.sort_unstable();
         map.nodes = ids
             .into_iter()
@@ -103,8 +109,8 @@ impl Node {
     /// `CLUSTER NODES`, for a client on this listener.
     pub(crate) fn nodes_text(&self, door: ClientListener) -> String {
         let mut text = self.own_line(door);
-        for id in self.peers.keys() {
-            text += &self.peer_line(*id, door);
+        for (id, _) in self.visible_peers() {
+            text += &self.peer_line(id, door);
         }
         for (address, handshake) in &self.handshakes {
             text += &format!(
@@ -223,7 +229,7 @@ impl Node {
     /// `CLUSTER SHARDS`, for a client on this listener.
     pub(crate) fn shards(&self, door: ClientListener) -> Vec<Shard> {
         let mut primaries: Vec<_> =
-            self.peers.iter().filter(|(_, peer)| !peer.is_replica).map(|(id, _)| *id).collect();
+            self.visible_peers().filter(|(_, peer)| !peer.is_replica).map(|(id, _)| id).collect();
         primaries.extend(self.is_primary().then_some(self.id));
         primaries.sort_unstable();
         let shard = |primary: NodeId| Shard {
@@ -287,6 +293,7 @@ impl Node {
         });
         let inbound = self.inbound_links().map(|(id, node, at)| line(id, node, at, "from"));
         let mut lines: Vec<_> = outbound.chain(inbound).collect();
+        lines.retain(|line| !self.is_arbiter(line.node));
         lines.sort_by_key(|line| (line.node, std::cmp::Reverse(line.direction)));
         lines
     }
@@ -316,7 +323,7 @@ impl Node {
         line("cluster_slots_ok", &(assigned - pfail - fail));
         line("cluster_slots_pfail", &pfail);
         line("cluster_slots_fail", &fail);
-        line("cluster_known_nodes", &(self.peers.len() + self.handshakes.len() + 1));
+        line("cluster_known_nodes", &(self.visible_peers().count() + self.handshakes.len() + 1));
         line("cluster_size", &size);
         line("cluster_current_epoch", &self.current_epoch);
         line("cluster_my_epoch", &self.own_config_epoch());
@@ -336,6 +343,12 @@ impl Node {
         line("holdfast_packets_foreign", &self.counters.foreign);
         line("holdfast_lame", &u8::from(self.lame));
         line("holdfast_lease", &lease);
+        let voters = match (self.voters().is_changing(), self.voters().has_arbiters()) {
+            (true, _) => "changing",
+            (false, true) => "arbiters",
+            (false, false) => "primaries",
+        };
+        line("holdfast_voters", &voters);
         text
     }
 
@@ -350,6 +363,7 @@ impl Node {
             None => 0,
         };
         let synced = self.facts.synced_replicas.iter().map(|(id, _)| id.to_string()).collect();
+        let arbiters = self.peers.iter().filter(|(_, peer)| peer.is_arbiter);
         NodeState {
             node_id: self.id.to_string(),
             boot_id: self.config.boot_id.to_string(),
@@ -379,7 +393,12 @@ impl Node {
             bus_port: self.config.bus_port,
             hostname: self.config.hostname.clone(),
             external: Some(self.config.external.clone()),
-            peers: self.peers.iter().map(|(id, peer)| self.peer_state(*id, peer)).collect(),
+            voting: Some(VotingState {
+                voters: self.voters().clone(),
+                is_arbiter: self.config.arbiter,
+                arbiters: arbiters.map(|(id, peer)| self.peer_state(*id, peer)).collect(),
+            }),
+            peers: self.visible_peers().map(|(id, peer)| self.peer_state(id, peer)).collect(),
             ..NodeState::default()
         }
     }

@@ -20,7 +20,7 @@ pub(crate) const HOLD_OURS_MS: u64 = 500;
 impl Node {
     pub(crate) fn vote_requested(&mut self, header: &Header) {
         let candidate = header.sender;
-        if !self.is_primary() || !self.slots.has_slots(self.id) {
+        if !(self.config.arbiter || self.is_primary() && self.slots.has_slots(self.id)) {
             return;
         }
         if let Some(vote) = self.last_vote
@@ -66,6 +66,9 @@ impl Node {
         }
         if self.leases.entering {
             return Some("this node has not received its first write lease yet".to_owned());
+        }
+        if self.peers.get(&header.sender).is_some_and(|peer| !self.shares_voters(peer)) {
+            return Some("it has missed a change of the voters".to_owned());
         }
         // The header was already processed, so our epoch is at least the request's.
         if header.current_epoch < self.current_epoch {

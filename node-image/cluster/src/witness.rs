@@ -73,9 +73,9 @@ impl Node {
         }
     }
 
-    /// How many voters have a long-unanswered ping to a node, but have not reported it yet.
-    pub(crate) fn count_witnesses(&self, id: NodeId) -> usize {
-        let Some(peer) = self.peers.get(&id) else { return 0 };
+    /// The voters that have a long-unanswered ping to a node, but have not reported it yet.
+    pub(crate) fn witnesses(&self, id: NodeId) -> Vec<NodeId> {
+        let Some(peer) = self.peers.get(&id) else { return Vec::new() };
         let long_ms = (self.config.node_timeout_ms / TIMEOUT_PART).max(SAME_NUMBER_MS);
         let counts = |(voter, ping): &(&NodeId, &Unanswered)| {
             ping.last.since(ping.first.max(peer.heard)) >= long_ms
@@ -83,6 +83,6 @@ impl Node {
                 && self.votes(**voter)
                 && !peer.reports.contains_key(voter)
         };
-        peer.unanswered.iter().filter(counts).count()
+        peer.unanswered.iter().filter(counts).map(|(voter, _)| *voter).collect()
     }
 }

@@ -105,6 +105,14 @@ directives! {
         "Bytes per second for slot migration, not counting concurrent writes to the slots; 0 means no limit.";
     HoldfastClusterId "holdfast-cluster-id" "" K::Checked(kinds::cluster_id), "", Start,
         "Cluster id, 40 hexadecimal digits. Nodes with different ids never join each other.";
+    HoldfastArbiter "holdfast-arbiter" "" K::YesNo, "no", Start,
+        "In cluster mode, only vote in elections and grant write leases. An arbiter holds no data and serves no clients.";
+    HoldfastMode "holdfast-mode" "" K::Word(&["cluster", "transition", "standalone"]), "cluster", Live,
+        "How a cluster of one shard appears to clients. With `standalone` it is one plain server, and replicas relay connections to the primary. `transition` is the same, but clients can use only database 0.";
+    ReadPort "read-port" "" PORT, "0", Live,
+        "With `holdfast-mode standalone`, a port that serves reads locally and refuses writes. It is open only while `port` is; 0 disables it.";
+    TlsReadPort "tls-read-port" "" PORT, "0", Live,
+        "The same as `read-port` with TLS. It is open only while `tls-port` is; 0 disables it.";
     HoldfastPodUid "holdfast-pod-uid" "" K::Text, "", Start, "UID of the node's pod.";
     ClusterAllowForeignNodes "cluster-allow-foreign-nodes" "" K::YesNo, "no", Live,
         "Allow nodes without a cluster id, such as Redis and Valkey servers, to join.";

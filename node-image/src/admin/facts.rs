@@ -22,6 +22,7 @@ pub(super) fn of(shared: &Shared) -> Facts {
         max_bytes: size(&stats.maxmemory_bytes),
         clients: size(&stats.clients),
         clients_blocked: size(&stats.blocked_clients),
+        clients_relayed: size(&stats.relayed_clients),
         connections_accepted: stats.connections.get(),
         connections_refused: stats.rejected_connections.get(),
         commands: stats.commands.get(),
@@ -76,6 +77,9 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
         slots_owned: slots(&state.slots),
         is_managed: !state.pod_uid.is_empty(),
         is_followed: state.peers.iter().any(|peer| peer.primary_id == state.node_id),
+        arbiter_votes: state.voting.as_ref().filter(|voting| voting.is_arbiter).map(|voting| {
+            state.node_id.parse().is_ok_and(|id| voting.voters.oldest().has_arbiter(id))
+        }),
         replica_in_sync: shared.stats.link_up.get() != 0,
         bus_idle_ms: if cluster_enabled { idle(shared.bus.tick_ms()) } else { 0 },
         core_idle_ms: idle(core_tick_ms),

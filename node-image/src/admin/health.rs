@@ -33,6 +33,8 @@ pub struct Health {
     pub is_managed: bool,
     /// Some node is its replica.
     pub is_followed: bool,
+    /// For an arbiter: whether it is one of the voters.
+    pub arbiter_votes: Option<bool>,
     /// A replica's link is up and its first full sync is complete.
     pub replica_in_sync: bool,
     /// Milliseconds since the bus thread's last loop iteration.
@@ -92,6 +94,10 @@ impl Health {
         }
         if !self.cluster_enabled {
             return Ok(());
+        }
+        if let Some(votes) = self.arbiter_votes {
+            // Its PodDisruptionBudget must count only voters.
+            return if votes { Ok(()) } else { Err("the arbiter is not a voter yet".to_owned()) };
         }
         match self.role {
             NodeRole::Replica if !self.replica_in_sync => {

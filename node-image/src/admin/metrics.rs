@@ -129,6 +129,11 @@ impl Facts {
             "Clients waiting in a blocking command",
             self.clients_blocked,
         )?;
+        sheet.gauge(
+            "holdfast_relayed_clients",
+            "Connections that this replica relays to its primary, in standalone mode",
+            self.clients_relayed,
+        )?;
         sheet.counter(
             "redis_connections_received",
             "Connections accepted",

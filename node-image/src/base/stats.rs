@@ -128,6 +128,10 @@ pub struct Stats {
     pub disk: Arc<disk_status::DiskStatus>,
     /// Connected clients.
     pub clients: Gauge,
+    /// Connections that this replica relays to its primary.
+    pub relayed_clients: Gauge,
+    /// Keys in databases other than 0.
+    pub keys_in_other_databases: Gauge,
     /// Clients that wait in a blocking command.
     pub blocked_clients: Gauge,
     /// Keys in all databases.

@@ -33,7 +33,7 @@ use crate::engine::persistence::boot::BootError;
 use crate::engine::{oom_score, persistence, time_budget};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox};
-use crate::net::listen::{listen, listen_external, listen_secured};
+use crate::net::listen::{listen, listen_at, listen_external, listen_secured, read_port};
 use crate::net::tls;
 use crate::net::tokens::MAILBOX;
 use crate::server::EventLoop;
@@ -142,15 +142,19 @@ fn choose_pages(config: &Config) {
     }
 }
 
-/// Opens the plain, TLS and external client ports.
-fn listen_everywhere(config: &Config) -> Result<[Vec<TcpListener>; 3], StartError> {
+/// Opens all client ports, each with whether it uses TLS.
+fn listen_everywhere(config: &Config) -> Result<[(Vec<TcpListener>, bool); 5], StartError> {
     let warn = |id, what: &str| {
         tracing::warn!("Failed listening on port {} ({what}), aborting.", config.int(id));
     };
+    let has_tls = config.int(Name::TlsPort) != 0;
+    let external = || listen_external(config);
     Ok([
-        listen(config).inspect_err(|_| warn(Name::Port, "TCP"))?,
-        listen_secured(config).inspect_err(|_| warn(Name::TlsPort, "TLS"))?,
-        listen_external(config).inspect_err(|_| warn(Name::ExternalPort, "external-port"))?,
+        (listen(config).inspect_err(|_| warn(Name::Port, "TCP"))?, false),
+        (listen_secured(config).inspect_err(|_| warn(Name::TlsPort, "TLS"))?, true),
+        (external().inspect_err(|_| warn(Name::ExternalPort, "external-port"))?, has_tls),
+        (listen_at(config, read_port(config, false))?, false),
+        (listen_at(config, read_port(config, true))?, true),
     ])
 }
 
@@ -159,7 +163,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
         "Holdfast {VERSION} starting, Redis version={REDIS_VERSION}, PID: {}",
         std::process::id()
     );
-    let [listeners, secured, external] = listen_everywhere(&config)?;
+    let ports = listen_everywhere(&config)?;
     let mut config = prepare_directory(config)?;
     let _held_to_the_end = disk::lock::take(&config)?;
     open_files::fit(&mut config).map_err(StartError::Other)?;
@@ -175,7 +179,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let (to_core, core_mailbox) = mailbox(Some(Arc::new(waker)));
     let seed = random::<16>()?;
     let store = Store::new(StoreConfig {
-        databases: if config.cluster_enabled() { 1 } else { config.size(Name::Databases) },
+        databases: config.databases(),
         cluster: config.cluster_enabled(),
         seed: HashSeed(seed),
     });
@@ -206,13 +210,12 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;
     let mut event_loop = EventLoop::new(poll, core_mailbox);
-    event_loop.serve(&mut core, listeners, false).map_err(system("register the client port"))?;
+    for (listeners, secured) in ports {
+        event_loop
+            .serve(&mut core, listeners, secured)
+            .map_err(system("register a client port"))?;
+    }
     serve_unix(&mut core, unix).map_err(system("register the Unix socket"))?;
-    event_loop.serve(&mut core, secured, true).map_err(system("register the TLS port"))?;
-    let is_secured = core.config.int(Name::TlsPort) != 0;
-    event_loop
-        .serve(&mut core, external, is_secured)
-        .map_err(system("register the external port"))?;
     oom_score::follow_role(&mut core);
     cpu_affinity::bind(&core.config, Name::ServerCpulist);
     load(&mut core, &mut event_loop)?;

@@ -229,6 +229,7 @@ pub(super) fn cluster_config(shared: &Shared) -> ClusterConfig {
     ClusterConfig {
         boot_id: shared.boot_id,
         cluster_id: config.text(Name::HoldfastClusterId).parse().ok(),
+        arbiter: config.yes(Name::HoldfastArbiter),
         allow_foreign_nodes: config.yes(Name::ClusterAllowForeignNodes),
         node_timeout_ms: number(Name::ClusterNodeTimeout),
         lease_ms: number(Name::HoldfastLeaseMs),

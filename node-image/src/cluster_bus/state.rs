@@ -49,6 +49,8 @@ impl Bus {
         config.text(Name::HoldfastPodUid).clone_into(&mut state.pod_uid);
         crate::VERSION.clone_into(&mut state.version);
         state.keys = size(&shared.stats.keys);
+        state.keys_in_other_databases = size(&shared.stats.keys_in_other_databases);
+        state.mode = Some(config.client_mode());
         state.used_bytes = size(&shared.stats.used_bytes);
         state.volume = shared.stats.disk.volume();
         if let Some(fault) = shared.stats.disk.fault() {

@@ -255,7 +255,8 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 fn must_be_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
-    if ctx.core.is_cluster() {
+    // The primary may be in another mode, and its stream carries SETSLOT.
+    if ctx.core.is_sharded() || ctx.core.is_cluster() && ctx.origin == Origin::Primary {
         return Ok(());
     }
     Err(CommandError::new("ERR This instance has cluster support disabled"))

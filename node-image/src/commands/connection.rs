@@ -222,7 +222,7 @@ fn hello(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         ctx.reply.set_protocol(protocol);
     }
     let version = if client.protocol == Protocol::Resp3 { 3 } else { 2 };
-    let mode = if ctx.core.is_cluster() { "cluster" } else { "standalone" };
+    let mode = if ctx.core.is_sharded() { "cluster" } else { "standalone" };
     let role = match role(ctx.core) {
         NodeRole::Primary => "master",
         NodeRole::Replica => "replica",
@@ -277,7 +277,7 @@ fn echo(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn select(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let number = i64::from(integer_32(args.get(1).copied().unwrap_or_default())?);
-    if ctx.core.is_cluster() && number != 0 {
+    if number != 0 && !ctx.core.open_databases(ctx.client) {
         return Err(CommandError::new("ERR SELECT is not allowed in cluster mode"));
     }
     let db = database(ctx.core, number)?;
@@ -332,7 +332,7 @@ fn reset(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn only_in_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
-    if ctx.core.is_cluster() {
+    if ctx.core.is_sharded() {
         Ok(())
     } else {
         Err(CommandError::new("ERR This instance has cluster support disabled"))

@@ -128,6 +128,8 @@ pub struct Client {
     pub local_address: String,
     /// It connected to `external-port`.
     pub is_external: bool,
+    /// It connected to `read-port` or `tls-read-port`.
+    pub(crate) is_reader: bool,
     /// CLIENT SETNAME.
     pub name: Vec<u8>,
     /// CLIENT SETINFO LIB-NAME.
@@ -242,6 +244,7 @@ impl Client {
             address: String::new(),
             local_address: String::new(),
             is_external: false,
+            is_reader: false,
             name: Vec::new(),
             lib_name: Vec::new(),
             lib_version: Vec::new(),

@@ -12,7 +12,7 @@ use holdfast_wire::state::BootState;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
-use crate::engine::{migration, persistence, reconfigure, replication, shutdown};
+use crate::engine::{migration, persistence, reconfigure, replication, shutdown, standalone};
 use crate::messages::bus::{FromBus, ToBus};
 
 /// Handles a message from the bus thread.
@@ -73,7 +73,7 @@ pub(crate) fn pass_on_published(core: &mut Core) {
 
 /// The key counts that the cluster needs to validate a command.
 pub(crate) fn facts(core: &Core, slots: impl Iterator<Item = Slot>) -> CommandFacts {
-    let keys = core.store.len(0) as u64;
+    let keys = core.store.total_len() as u64;
     let keys_in_slots = slots.map(|slot| core.store.slot_len(slot) as u64).sum();
     CommandFacts { keys, keys_in_slots, ..CommandFacts::default() }
 }
@@ -89,7 +89,10 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
         write_lease::give_up(core);
     }
     say_lame(core);
-    dispatch::redirect_blocked(core);
+    standalone::on_routing(core);
+    if core.is_sharded() {
+        dispatch::redirect_blocked(core);
+    }
     departed_slots::on_routing(core, &before);
     core.end_stray_subscriptions();
 }

@@ -13,6 +13,7 @@
 //! modules provide hooks, such as `on_turn`, `cron` and `append_info`, that take the `Core`. The
 //! primary's stream enters through [`Core::apply_replicated`].
 
+mod answers;
 mod replay;
 
 use std::collections::{BTreeSet, HashMap};
@@ -22,7 +23,7 @@ use holdfast_cluster::SlotMap;
 use holdfast_store::Tracking;
 use holdfast_store::store::{ExpiryRule, Store};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::resp::{ReplyBuf, request};
+use holdfast_wire::resp::request;
 use holdfast_wire::slot::{Slot, key_slot};
 
 use crate::base::effect_log::{EffectLog, Unit};
@@ -43,7 +44,7 @@ use crate::engine::stats::command_log::CommandLog;
 use crate::engine::stats::command_stats::CommandStats;
 use crate::engine::stats::latency::Latency;
 use crate::engine::stats::slot_stats::SlotStats;
-use crate::engine::{acl, config_reload, migration, oom_score, shutdown};
+use crate::engine::{acl, config_reload, migration, oom_score, shutdown, standalone};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::AnswerToken;
 use crate::messages::shared::Shared;
@@ -92,6 +93,8 @@ pub struct Core {
     pub migrations: migration::Migrations,
     /// The progress of a shutdown (owner: shutdown).
     pub shutdown: shutdown::Shutdown,
+    /// The mode that clients see, and relayed connections (owner: standalone).
+    pub(crate) standalone: standalone::Standalone,
     /// The Lua interpreter and its cached scripts (owner: scripts).
     pub scripts: scripting::Scripts,
     /// Libraries of functions (owner: functions).
@@ -210,6 +213,7 @@ impl Core {
             persistence: persistence::Persistence::new(&config),
             migrations: migration::Migrations::default(),
             shutdown: shutdown::Shutdown::default(),
+            standalone: standalone::Standalone::default(),
             scripts: scripting::Scripts::default(),
             functions: functions::Functions::default(),
             listeners: Vec::new(),
@@ -256,7 +260,7 @@ impl Core {
         core
     }
 
-    /// True in cluster mode.
+    /// True if this node runs the cluster protocol. See also [`Core::is_sharded`].
     pub fn is_cluster(&self) -> bool {
         self.config.cluster_enabled()
     }
@@ -272,6 +276,7 @@ impl Core {
 
     fn apply_config(&mut self) {
         acl::follow_requirepass(self);
+        standalone::on_config(self);
         let mut limits = self.store.limits();
         limits.hash_max_listpack_entries = self.config.size(Name::HashMaxListpackEntries);
         limits.hash_max_listpack_value = self.config.size(Name::HashMaxListpackValue);
@@ -459,38 +464,6 @@ impl Core {
             client.close_after_reply = true;
             self.want_flush(id);
         }
-    }
-
-    // ---- promised replies ------------------------------------------------------------------
-
-    pub(crate) fn new_answer_token(&mut self, client: ClientId) -> AnswerToken {
-        self.next_answer += 1;
-        let token = AnswerToken(self.next_answer);
-        self.answers.insert(token, client);
-        token
-    }
-
-    /// Delivers a deferred reply. An unknown token belongs to a client that has disconnected.
-    pub fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
-        let Some(id) = self.answers.remove(&token) else { return };
-        let after = self.reply_after();
-        let Some(client) = self.clients.get_mut(id) else { return };
-        let mut reply = ReplyBuf::new(client.protocol);
-        if !client.waits_unanswered {
-            write(&mut reply);
-        }
-        if client.output.keep_promise(token, reply.into_bytes(), after) {
-            client.promised = client.promised.saturating_sub(1);
-        }
-        if !client.is_waiting() {
-            self.to_resume.push(id);
-        }
-        self.want_flush(id);
-    }
-
-    /// Drops the deferred replies of a client that has disconnected.
-    pub(crate) fn forget_answers(&mut self, id: ClientId) {
-        self.answers.retain(|_, client| *client != id);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::config::table::{self, TABLE};
 use crate::config::{Config, Directive, Name, open_files};
 use crate::engine::clients::listeners;
 use crate::engine::core::Core;
-use crate::engine::oom_score;
+use crate::engine::{oom_score, standalone};
 use crate::messages::reply::CommandError;
 use crate::net::tls;
 
@@ -53,8 +53,16 @@ pub(crate) fn put_in_force(
 /// fails, the earlier ones are rolled back.
 fn apply_outside(core: &mut Core, config: &mut Config, seen: &[Name]) -> Result<(), CommandError> {
     let old = std::sync::Arc::clone(&core.config);
-    let ports =
-        [(Name::Port, "port"), (Name::TlsPort, "tls-port"), (Name::ExternalPort, "external-port")];
+    if seen.contains(&Name::HoldfastMode) {
+        standalone::check_mode(core, config).map_err(|why| failed("holdfast-mode", why))?;
+    }
+    let ports = [
+        (Name::Port, "port"),
+        (Name::TlsPort, "tls-port"),
+        (Name::ExternalPort, "external-port"),
+        (Name::ReadPort, "read-port"),
+        (Name::TlsReadPort, "tls-read-port"),
+    ];
     let moved = ports.into_iter().find(|(id, _)| config.differs(&old, *id));
     if core.is_cluster() && config.bus_port() != old.bus_port() {
         // Keep the bus on the port that peers know.

@@ -65,6 +65,13 @@ pub fn listen_external(config: &Config) -> Result<Vec<TcpListener>, ListenError>
     listen_at(config, config.int(Name::ExternalPort) as u16)
 }
 
+/// The read port without TLS or with it. It is 0 while the client port of that kind is closed.
+pub(crate) fn read_port(config: &Config, secured: bool) -> u16 {
+    let (main, read) =
+        if secured { (Name::TlsPort, Name::TlsReadPort) } else { (Name::Port, Name::ReadPort) };
+    if config.int(main) == 0 { 0 } else { config.int(read) as u16 }
+}
+
 /// Opens sockets at the addresses of `bind`, for any port; none for port 0.
 pub fn listen_at(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenError> {
     let mut listeners = Vec::new();
@@ -120,6 +127,9 @@ pub(crate) fn endpoints(
     let mut all = endpoints_at(config, port(Name::Port), false, resolve)?;
     all.extend(endpoints_at(config, port(Name::TlsPort), true, resolve)?);
     all.extend(endpoints_at(config, port(Name::ExternalPort), port(Name::TlsPort) != 0, resolve)?);
+    for secured in [false, true] {
+        all.extend(endpoints_at(config, read_port(config, secured), secured, resolve)?);
+    }
     Ok(all)
 }
 

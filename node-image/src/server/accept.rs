@@ -14,11 +14,15 @@ use crate::config::{Config, Name};
 use crate::engine::clients::ClientKind;
 use crate::engine::clients::listeners::watch;
 use crate::engine::core::Core;
+use crate::engine::standalone::{Destination, Incoming, destination};
+use crate::net::listen::read_port;
 use crate::net::tokens::CLIENT_TOKENS;
 use crate::net::transport::Socket;
 
 /// Maximum connections accepted per turn, so that a flood does not starve existing clients.
 const ACCEPTS_MAX: usize = 1000;
+/// How long a replica holds a connection while it has no primary. It then serves it with errors.
+const HOLD_MS: i64 = 3000;
 
 impl EventLoop {
     /// Registers listeners, which accept from the next turn on. `secured` means TLS.
@@ -84,15 +88,47 @@ pub(super) fn accept_some(core: &mut Core) -> bool {
         }
     }
     for (socket, address, secured) in accepted {
-        if let Some(socket) = secure(core, socket, secured) {
-            let local = socket.local_addr().ok();
-            let external_port = core.config.int(Name::ExternalPort);
-            let is_external = local.is_some_and(|at| i64::from(at.port()) == external_port);
-            let local = local.map(|at| at.to_string()).unwrap_or_default();
-            welcome(core, socket, &From::Network { address, is_external }, local);
-        }
+        set_options(&core.config, &socket);
+        route(core, Incoming { socket, address, secured, since_ms: core.now_ms });
     }
     more | accept_local(core)
+}
+
+/// Routes the connections that were held for lack of a primary again.
+pub(super) fn route_held(core: &mut Core) {
+    for incoming in std::mem::take(&mut core.standalone.held) {
+        route(core, incoming);
+    }
+}
+
+/// Serves a TCP connection here, or in standalone mode relays or holds it.
+fn route(core: &mut Core, incoming: Incoming) {
+    let local = incoming.socket.local_addr().ok();
+    let is_at = |port: i64| local.is_some_and(|at| i64::from(at.port()) == port);
+    let is_reader = is_at(read_port(&core.config, incoming.secured).into());
+    let is_external = is_at(core.config.int(Name::ExternalPort));
+    let from = From::Network { address: incoming.address, is_external, is_reader };
+    match destination(core, incoming.secured) {
+        // `welcome` sends the rejection.
+        _ if is_reader || rejection(core, &from).is_some() => {}
+        Destination::Primary(primary) => {
+            let relayed = TcpStream::connect(primary).and_then(|primary| {
+                set_options(&core.config, &primary);
+                core.standalone.relay(incoming.socket, primary)
+            });
+            if let Err(error) = relayed {
+                tracing::warn!("failed to relay a client to the primary at {primary}: {error}");
+            }
+            return;
+        }
+        Destination::Unknown if (0..HOLD_MS).contains(&(core.now_ms - incoming.since_ms)) => {
+            return core.standalone.held.push(incoming);
+        }
+        Destination::Unknown | Destination::Here => {}
+    }
+    if let Some(socket) = secure(core, incoming.socket, incoming.secured) {
+        welcome(core, socket, &from, local.map(|at| at.to_string()).unwrap_or_default());
+    }
 }
 
 /// Accepts pending connections on the Unix socket.
@@ -125,6 +161,8 @@ enum From {
         address: SocketAddr,
         /// It connected to `external-port`.
         is_external: bool,
+        /// It connected to `read-port` or `tls-read-port`.
+        is_reader: bool,
     },
     /// By the Unix socket with this name.
     Here(String),
@@ -163,7 +201,6 @@ fn send_away(mut socket: Socket, line: &str) {
 
 /// Wraps a connection in TLS if its port requires that. `None` if that fails.
 fn secure(core: &Core, socket: TcpStream, secured: bool) -> Option<Socket> {
-    set_options(&core.config, &socket);
     if !secured {
         return Some(Socket::Plain(socket));
     }
@@ -177,25 +214,31 @@ fn secure(core: &Core, socket: TcpStream, secured: bool) -> Option<Socket> {
     }
 }
 
-fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
-    let stats = &core.shared.stats;
-    stats.connections.add(1);
-    if core.clients.len() >= core.config.size(Name::Maxclients) {
-        stats.rejected_connections.add(1);
-        send_away(socket, "-ERR max number of clients reached\r\n");
-        return;
-    }
-    let open = core.acl.is_open();
-    if open && !from.is_loopback() && core.config.yes(Name::ProtectedMode) {
-        stats.rejected_connections.add(1);
-        send_away(
-            socket,
+/// The error line for a connection that this node does not accept.
+fn rejection(core: &Core, from: &From) -> Option<&'static str> {
+    let connections = core.clients.len() + core.standalone.sockets();
+    if core.is_cluster() && core.config.yes(Name::HoldfastArbiter) {
+        Some("-ERR This node is an arbiter and serves no clients\r\n")
+    } else if connections >= core.config.size(Name::Maxclients) {
+        Some("-ERR max number of clients reached\r\n")
+    } else if core.acl.is_open() && !from.is_loopback() && core.config.yes(Name::ProtectedMode) {
+        Some(
             "-DENIED This node runs in protected mode: without a password (`requirepass`) it \
              accepts only loopback connections. Set a password, or turn `protected-mode` off if \
              the network is trusted.\r\n",
-        );
-        return;
+        )
+    } else {
+        None
     }
+}
+
+fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
+    core.shared.stats.connections.add(1);
+    if let Some(line) = rejection(core, from) {
+        core.shared.stats.rejected_connections.add(1);
+        return send_away(socket, line);
+    }
+    let open = core.acl.is_open();
     let now_ms = core.now_ms;
     let id = core.clients.add(ClientKind::Normal, None, now_ms);
     let token = Token(CLIENT_TOKENS + id.place);
@@ -210,6 +253,7 @@ fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
         client.address = from.name();
         client.local_address = local;
         client.is_external = matches!(from, From::Network { is_external: true, .. });
+        client.is_reader = matches!(from, From::Network { is_reader: true, .. });
         client.user = std::sync::Arc::clone(core.acl.default_user());
         client.authenticated = open;
     }

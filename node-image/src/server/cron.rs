@@ -15,7 +15,7 @@ use crate::engine::core::Core;
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, snapshot};
 use crate::engine::stats::command_stats::{Totals, full_name};
-use crate::engine::{config_reload, dispatch, migration, replication};
+use crate::engine::{config_reload, dispatch, migration, replication, standalone};
 use crate::messages::shared::report::{CommandTotals, Report};
 use crate::net::transport;
 
@@ -127,9 +127,8 @@ fn cut_silent_clients(core: &mut Core) {
 /// Publishes the counters that other threads read.
 fn publish(core: &mut Core) {
     let stats = &core.shared.stats;
-    let databases = core.store.config().databases;
-    let keys: usize = (0..databases).map(|db| core.store.len(db)).sum();
-    stats.keys.set(keys as i64);
+    stats.keys.set(core.store.total_len() as i64);
+    standalone::publish(core);
     stats.clients.set(core.clients.len() as i64);
     stats.blocked_clients.set(dispatch::count_waiting(core) as i64);
     stats.offset.set(core.log.end() as i64);

@@ -56,7 +56,7 @@ pub use scan::KeyView;
 pub use value_mut::ValueMut;
 use value_mut::{FieldCount, Held, has_expiring_fields};
 
-/// Settings that are fixed for the lifetime of a store.
+/// The shape of a store. Only the number of databases can grow later.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreConfig {
     /// The number of databases.
@@ -138,7 +138,19 @@ impl Store {
         }
     }
 
-    /// The store's fixed settings.
+    /// Adds empty databases until there are this many.
+    pub fn grow(&mut self, databases: usize) {
+        let slots = if self.config.cluster { usize::from(SLOTS) } else { 1 };
+        self.config.databases = databases.max(self.config.databases);
+        self.dbs.extend((self.dbs.len()..self.config.databases).map(|id| Db::new(id, slots)));
+    }
+
+    /// How many keys all databases have.
+    pub fn total_len(&self) -> usize {
+        self.dbs.iter().map(|db| db.len).sum()
+    }
+
+    /// The store's shape.
     pub fn config(&self) -> StoreConfig {
         self.config
     }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod arbiters;
 mod atomic_migration;
 mod client;
 mod external;
@@ -28,5 +29,6 @@ mod shutdown;
 mod slow_migration;
 mod stale_clients;
 mod stale_volume;
+mod standalone;
 mod tls;
 mod tls_transition;

@@ -24,6 +24,7 @@ use std::net::IpAddr;
 
 use crate::id::{BootId, ClusterId, NodeId, ShardId};
 use crate::slot::SlotSet;
+use crate::voters::Announcement;
 
 pub mod decode;
 pub mod encode;
@@ -72,6 +73,8 @@ pub mod flags {
     pub const EXTENSIONS: u16 = 1 << 10;
     /// Understands published messages without a header, see [`super::light`].
     pub const LIGHT: u16 = 1 << 11;
+    /// Votes but holds no data. Only Holdfast nodes set it.
+    pub const ARBITER: u16 = 1 << 15;
 }
 
 /// A packet.
@@ -205,6 +208,8 @@ pub struct Extensions {
     pub holdfast: Option<Holdfast>,
     /// The sender's address for external clients. Only Holdfast nodes send it.
     pub external: Option<String>,
+    /// The sender's voters. Only Holdfast nodes that support arbiters send them.
+    pub voters: Option<Announcement>,
     /// How many extensions were of no known type; they are skipped.
     pub unknown: u16,
 }

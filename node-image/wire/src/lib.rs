@@ -16,3 +16,5 @@ pub mod slot_sizes;
 pub mod state;
 pub mod tls_stage;
 pub mod trust;
+#[deny(clippy::indexing_slicing)]
+pub mod voters;

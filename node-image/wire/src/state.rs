@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::slot_sizes::SlotSizes;
 use crate::tls_stage::TlsStage;
 use crate::trust::TrustState;
+use crate::voters::VotingState;
 
 /// The revision of a file that the operator renders and nodes reload: the NAME in its `# revision
 /// NAME` line, or empty if it has none.
@@ -71,6 +72,11 @@ pub struct NodeState {
     pub slots_assigned: u16,
     /// Keys in the whole node.
     pub keys: u64,
+    /// Those of them that are in a database other than 0.
+    pub keys_in_other_databases: u64,
+    /// How it appears to clients; absent from nodes that have no standalone mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ClientMode>,
     /// Bytes of memory used by the data set.
     pub used_bytes: u64,
     /// The file system that holds the data directory. None from nodes that do not report it.
@@ -133,7 +139,10 @@ pub struct NodeState {
     pub hostname: String,
     /// `external-address`, empty when there is none; absent from nodes that do not support it.
     pub external: Option<String>,
-    /// All nodes that this node knows, except itself and nodes in handshake.
+    /// Who votes in its view; absent from nodes that do not support arbiters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub voting: Option<VotingState>,
+    /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }
 
@@ -173,6 +182,37 @@ pub enum BootState {
     Lame,
     /// SIGTERM was received and the switchover is running.
     Leaving,
+}
+
+/// How a cluster appears to clients (`holdfast-mode`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ClientMode {
+    /// As a Redis Cluster.
+    #[default]
+    Cluster,
+    /// As one plain server whose clients can use only database 0. The node stores and replicates
+    /// the other databases, so it can be in one shard with nodes of either other mode.
+    Transition,
+    /// As one plain server.
+    Standalone,
+}
+
+impl ClientMode {
+    /// The value of the directive.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Transition => "transition",
+            Self::Standalone => "standalone",
+        }
+    }
+
+    /// The mode that a value of the directive names.
+    pub fn named(word: &str) -> Self {
+        let mut others = [Self::Transition, Self::Standalone].into_iter();
+        others.find(|mode| mode.as_str() == word).unwrap_or_default()
+    }
 }
 
 /// A node's role.
@@ -282,3 +322,6 @@ pub struct MigrationState {
     /// Why it failed; empty otherwise.
     pub error: String,
 }
+
+/// The most databases of a standalone cluster. Each takes about 140 KiB even when it is empty.
+pub const STANDALONE_DATABASES_MAX: usize = 256;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdfast_cluster::{Event, LinkId};
 
 use crate::network::{ConnId, End, HostId};
+use crate::voter_checks;
 use crate::world::{Due, World};
 
 impl World {
@@ -22,6 +23,9 @@ impl World {
         let to = conn.ends[side].host;
         let durable = self.hosts[host].durable.as_deref();
         let votes = self.checks.frame(host, to, &frame, durable)?;
+        if self.is_small {
+            voter_checks::frame(self, host, to, &frame)?;
+        }
         if self.loss > 0 && self.dice.between(1, 10_000) <= self.loss {
             self.break_conn(conn_id);
             return Ok(());

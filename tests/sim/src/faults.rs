@@ -95,7 +95,8 @@ impl Fault {
     /// An invariant was violated.
     pub fn strike(self, world: &mut World) -> Result<(), String> {
         let hosts = world.hosts.len();
-        let victim = world.dice.index(hosts);
+        let active: Vec<HostId> = (0..hosts).filter(|at| !world.hosts[*at].is_retired).collect();
+        let victim = active[world.dice.index(active.len())];
         if world.verbose {
             println!("{:>8} FAULT {self:?} host {victim}", world.now - crate::world::START_MS);
         }
@@ -190,7 +191,8 @@ impl Fault {
         if world.dice.percent(60) {
             self.partition(world);
         }
-        let kind = if world.dice.percent(50) {
+        // Few runs with arbiters use TAKEOVER, because it suspends most checks for good.
+        let kind = if world.dice.percent(if world.is_small { 3 } else { 50 }) {
             world.coverage.fault("manual takeover");
             // There is no election, so its epoch may equal that of one on the other side. Whoever
             // issues a TAKEOVER vouches that the old primary is dead.

@@ -47,6 +47,10 @@ pub struct Host {
     pub node: Option<Node>,
     /// Its id, once it had one.
     pub id: NodeId,
+    /// It runs an arbiter.
+    pub is_arbiter: bool,
+    /// It never starts again.
+    pub is_retired: bool,
     /// The incarnation number of the process.
     pub life: u32,
     /// Its address; may change when it starts.
@@ -125,6 +129,8 @@ impl Host {
         Self {
             node: None,
             id: NodeId::default(),
+            is_arbiter: false,
+            is_retired: false,
             life: 0,
             ip: address(number, 0),
             clock_ms: 0,

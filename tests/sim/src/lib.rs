@@ -21,9 +21,12 @@ mod process;
 pub mod replication;
 pub mod rng;
 pub mod scenario;
+pub mod small_cluster;
+pub mod voter_checks;
 pub mod world;
 
 #[doc(hidden)]
 pub use compat::*;
 pub use coverage::Coverage;
 pub use scenario::{Failure, simulate};
+pub use small_cluster::simulate_small;

@@ -170,13 +170,20 @@ pub fn minority_lost(world: &mut World) -> Result<(), String> {
     let voters = world.hosts.iter().filter(|host| host.owns != 0).count();
     let mut victims: Vec<HostId> =
         (0..world.hosts.len()).filter(|host| has_heir(world, *host)).collect();
-    let most = voters.saturating_sub(1) / 2;
+    let arbiters: Vec<HostId> = (0..world.hosts.len())
+        .filter(|host| world.hosts[*host].is_arbiter && !world.hosts[*host].is_retired)
+        .collect();
+    // With arbiters, every primary may be lost, and one of the arbiters with them.
+    let most = if arbiters.is_empty() { voters.saturating_sub(1) / 2 } else { voters };
     while victims.len() > world.dice.between(1, most.max(1) as u64) as usize {
         let at = world.dice.index(victims.len());
         victims.remove(at);
     }
     if victims.is_empty() || most == 0 {
         return Ok(());
+    }
+    if !arbiters.is_empty() {
+        victims.extend(world.dice.one_of(&arbiters));
     }
     let all = world.hosts.iter().fold(0, |all, host| all | host.owns);
     for victim in &victims {

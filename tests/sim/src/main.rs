@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
-use holdfast_sim::{Coverage, Failure, simulate};
+use holdfast_sim::{Coverage, Failure, simulate, simulate_small};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -21,6 +21,9 @@ struct Args {
     /// First seed to simulate.
     #[arg(long, default_value_t = 1)]
     first: u64,
+    /// Simulate clusters of one to three shards with arbiters.
+    #[arg(long)]
+    small: bool,
     /// Replay one seed and print every step.
     #[arg(long)]
     seed: Option<u64>,
@@ -40,15 +43,20 @@ fn main() -> ExitCode {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = if args.jobs == 0 { cores } else { args.jobs };
     let passed = match (args.seed, args.mutants) {
-        (Some(seed), _) => replay(seed),
+        (Some(seed), _) => replay(seed, args.small),
         (None, Some(name)) => find_mutants(&name, args.first, args.seeds, jobs),
-        (None, None) => run(args.first, args.seeds, jobs),
+        (None, None) => run(args.first, args.seeds, jobs, args.small),
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn replay(seed: u64) -> bool {
-    match simulate(seed, None, true) {
+/// The function that simulates one seed of a scenario.
+fn scenario(is_small: bool) -> fn(u64, Option<Mutant>, bool) -> Result<Coverage, Failure> {
+    if is_small { simulate_small } else { simulate }
+}
+
+fn replay(seed: u64, is_small: bool) -> bool {
+    match scenario(is_small)(seed, None, true) {
         Ok(coverage) => {
             println!("{coverage}");
             true
@@ -69,7 +77,7 @@ fn corpus() -> impl Iterator<Item = u64> {
 fn simulate_all(
     seeds: &[u64],
     jobs: usize,
-    mutant: Option<Mutant>,
+    (mutant, is_small): (Option<Mutant>, bool),
     done: impl Fn(Result<Coverage, Failure>) -> bool + Sync,
 ) {
     let next = AtomicU64::new(0);
@@ -77,7 +85,7 @@ fn simulate_all(
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(seed) = seeds.get(next.fetch_add(1, Relaxed) as usize) {
-                    if done(simulate(*seed, mutant, false)) {
+                    if done(scenario(is_small)(*seed, mutant, false)) {
                         next.store(seeds.len() as u64, Relaxed);
                     }
                 }
@@ -86,11 +94,11 @@ fn simulate_all(
     });
 }
 
-fn run(first: u64, count: u64, jobs: usize) -> bool {
+fn run(first: u64, count: u64, jobs: usize, is_small: bool) -> bool {
     let start = Instant::now();
-    let seeds: Vec<u64> = corpus().chain(first..first + count).collect();
+    let seeds: Vec<u64> = corpus().filter(|_| !is_small).chain(first..first + count).collect();
     let total = Mutex::new((Coverage::default(), 0));
-    simulate_all(&seeds, jobs, None, |result| {
+    simulate_all(&seeds, jobs, (None, is_small), |result| {
         let Ok(mut total) = total.lock() else { return true };
         match result {
             Ok(result) => total.0.add(&result),
@@ -116,16 +124,18 @@ fn run(first: u64, count: u64, jobs: usize) -> bool {
 fn find_mutants(name: &str, first: u64, count: u64, jobs: usize) -> bool {
     let seeds: Vec<u64> = (first..first + count).collect();
     let wanted = |mutant: &Mutant| name.is_empty() || format!("{mutant:?}") == name;
-    let mutants: Vec<Mutant> = Mutant::ALL.into_iter().filter(wanted).collect();
+    let all = [&Mutant::ALL[..], &Mutant::OF_ARBITERS].concat();
+    let mutants: Vec<Mutant> = all.iter().copied().filter(wanted).collect();
     if mutants.is_empty() {
-        eprintln!("--mutants: unknown mutant {name:?}; choose one of {:?}", Mutant::ALL);
+        eprintln!("--mutants: unknown mutant {name:?}; choose one of {all:?}");
         return false;
     }
     let mut missed = 0;
     for mutant in &mutants {
         let mutant = *mutant;
         let found: Mutex<Option<Failure>> = Mutex::new(None);
-        simulate_all(&seeds, jobs, Some(mutant), |result| {
+        let is_small = Mutant::OF_ARBITERS.contains(&mutant);
+        simulate_all(&seeds, jobs, (Some(mutant), is_small), |result| {
             let (Err(failure), Ok(mut found)) = (result, found.lock()) else { return false };
             if found.as_ref().is_none_or(|first| failure.seed < first.seed) {
                 *found = Some(failure);

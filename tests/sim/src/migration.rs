@@ -21,7 +21,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::acked_writes::bits;
 use crate::liveness::{is_heir, silence_ms};
 use crate::network::HostId;
-use crate::replication::SAMPLES;
+use crate::replication::{SAMPLES, samples_in};
 use crate::world::{Due, START_MS, World};
 
 /// The polling interval of the simulated servers, during the migration and after it.
@@ -51,8 +51,8 @@ struct Move {
     target: HostId,
     /// Their incarnations at the start. The connection ends when either one does.
     lives: [u32; 2],
-    /// The sample slot among the migrating slots.
-    sample: usize,
+    /// Bitmask of the sample slots among the migrating slots.
+    samples: u16,
     slots: SlotSet,
     course: SourceState,
     /// The incarnation of the source that `course` belongs to.
@@ -74,7 +74,24 @@ struct Move {
 /// # Errors
 /// An invariant was violated, or the source waits forever.
 pub fn moved(world: &mut World) -> Result<(), String> {
-    let Some(mut one) = Move::begin(world)? else { return Ok(()) };
+    let mut primaries: Vec<HostId> =
+        (0..world.hosts.len()).filter(|host| world.hosts[*host].owns != 0).collect();
+    if primaries.len() < 2 {
+        return Ok(());
+    }
+    let source = primaries.swap_remove(world.dice.index(primaries.len()));
+    let target = primaries[world.dice.index(primaries.len())];
+    moved_between(world, source, target, false)
+}
+
+/// The same between two given primaries. With `drains`, all slots of the source move.
+pub(crate) fn moved_between(
+    world: &mut World,
+    source: HostId,
+    target: HostId,
+    drains: bool,
+) -> Result<(), String> {
+    let Some(mut one) = Move::begin(world, source, target, drains)? else { return Ok(()) };
     let usual_ms = std::mem::replace(&mut world.replicate_ms, 20);
     let stage = world.dice.index(STRUCK.len());
     one.run(world, LOOK_MS[0], MOVE_MS, |one| one.stage() >= stage)?;
@@ -132,22 +149,27 @@ fn strike(world: &mut World, victim: HostId) -> u64 {
 }
 
 impl Move {
-    fn begin(world: &mut World) -> Result<Option<Self>, String> {
-        let mut primaries: Vec<HostId> =
-            (0..world.hosts.len()).filter(|host| world.hosts[*host].owns != 0).collect();
-        if primaries.len() < 2 {
+    fn begin(
+        world: &mut World,
+        source: HostId,
+        target: HostId,
+        drains: bool,
+    ) -> Result<Option<Self>, String> {
+        let Some(sample) = bits(world.hosts[source].owns).next() else { return Ok(None) };
+        let Some(routing) = world.routing(source) else { return Ok(None) };
+        if world.routing(target).is_none_or(|routing| routing.lame) {
             return Ok(None);
         }
-        let source = primaries.swap_remove(world.dice.index(primaries.len()));
-        let target = primaries[world.dice.index(primaries.len())];
-        let Some(sample) = bits(world.hosts[source].owns).next() else { return Ok(None) };
+        let few = SlotSet::from_ranges(&[(SAMPLES[sample], SAMPLES[sample] + 9)]);
+        let slots = if drains { routing.slots_of(routing.my_id) } else { few };
+        let samples = samples_in(&slots);
         let lives = [source, target].map(|host| world.hosts[host].life);
         let one = Self {
             source,
             target,
             lives,
-            sample,
-            slots: SlotSet::from_ranges(&[(SAMPLES[sample], SAMPLES[sample] + 9)]),
+            samples,
+            slots,
             course: SourceState::Flowing,
             course_life: lives[0],
             asked: None,
@@ -162,7 +184,7 @@ impl Move {
             let now = world.now - START_MS;
             println!("{now:>8} FAULT sample slot {sample} moves from host {source} to {target}");
         }
-        world.checks.moving = 1 << sample;
+        world.checks.moving |= samples;
         world.truth.handed = Some((sample, source, target));
         world.command(target, one.transit(TransitChange::Stray))?;
         Ok(Some(one))
@@ -242,7 +264,7 @@ impl Move {
             }
             Step::Nothing => return Ok(()),
             Step::Close => {
-                world.hosts[self.source].closed = 1 << self.sample;
+                world.hosts[self.source].closed = self.samples;
                 return Ok(());
             }
             Step::SayTake(epoch_max) => {
@@ -293,10 +315,12 @@ impl Move {
             return Some(SourceEvent::GiveUp);
         }
         let lists = world.hosts[self.source].lists;
-        world.hosts[self.target].lists.take_in(self.sample, &lists);
+        let target = &mut world.hosts[self.target];
+        bits(self.samples).for_each(|at| target.lists.take_in(at, &lists));
+        (target.keys, target.has_data_mark) = (1, true);
         let world = &*world;
         let replicas = |of| (0..world.hosts.len()).filter(move |host| is_heir(world, *host, of));
-        let has_it = |host: HostId| world.hosts[host].lists.has(self.sample);
+        let has_it = |host: HostId| bits(self.samples).all(|at| world.hosts[host].lists.has(at));
         let knows = |host: HostId| !world.hosts[host].heard.leaving.is_empty();
         match self.course {
             SourceState::Flowing => {
@@ -326,7 +350,7 @@ impl Move {
             return Ok(());
         };
         let is_anew = place.life != self.lives[1];
-        if place.owns >> self.sample & 1 == 1 {
+        if place.owns & self.samples != 0 {
             self.arrival = None;
             return Ok(());
         }
@@ -344,7 +368,7 @@ impl Move {
         self.arrival = Some(arrival);
         if is_anew || has_lost || (is_left && arrival.abandoned() == Verdict::Drop) {
             self.arrival = None;
-            world.hosts[self.target].lists.delete(1 << self.sample);
+            world.hosts[self.target].lists.delete(self.samples);
             world.tell(self.target, self.transit(TransitChange::Clean))?;
         }
         Ok(())

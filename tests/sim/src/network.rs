@@ -17,7 +17,7 @@ pub type HostId = usize;
 pub type ConnId = usize;
 
 /// The maximum number of hosts in a run, because partitions are stored as bitmasks.
-pub const HOSTS_MAX: usize = 16;
+pub const HOSTS_MAX: usize = 32;
 
 /// One end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct Network {
     /// Indexed by connection number; `None` once closed.
     conns: Vec<Option<Conn>>,
     /// For each host, a bitmask of the hosts that its frames do not reach.
-    cut: [u16; HOSTS_MAX],
+    cut: [u32; HOSTS_MAX],
 }
 
 impl Network {

@@ -70,7 +70,7 @@ impl World {
     /// # Errors
     /// An invariant was violated, or the node failed to start.
     pub fn start(&mut self, host: HostId) -> Result<(), String> {
-        if self.hosts[host].node.is_some() {
+        if self.hosts[host].node.is_some() || self.hosts[host].is_retired {
             return Ok(());
         }
         let mut seed = [0; 32];
@@ -80,7 +80,8 @@ impl World {
         let mut boot_id = BootId::default();
         boot_id.0.copy_from_slice(&seed[..16]);
         let hostname = format!("host-{host}.example");
-        let config = Config { boot_id, hostname, ..self.config.clone() };
+        let arbiter = self.hosts[host].is_arbiter;
+        let config = Config { boot_id, hostname, arbiter, ..self.config.clone() };
         let durable = self.hosts[host].durable.clone();
         let node = Node::new(config, durable.as_deref(), seed)
             .map_err(|error| format!("host {host} failed to start: {error}"))?;

@@ -67,18 +67,17 @@ pub fn look_at_routing(world: &mut World, host: HostId) -> Result<(), String> {
 /// # Errors
 /// Two owners for longer than the bound.
 pub fn check_owners(world: &mut World) -> Result<(), String> {
-    // Every run has at least three voters, so leases are on and no overlap is allowed. After a
-    // TAKEOVER, which needs no majority, the old primary must learn of it within twice the node
-    // timeout plus a second, once it is reachable.
-    let bound_ms =
-        if world.checks.taken_over { 2 * world.config.node_timeout_ms + 1000 } else { 0 };
+    // With leases, no overlap is allowed. Without them, and after a TAKEOVER, the old primary must
+    // learn of its successor within twice the node timeout plus a second, once it is reachable.
+    let is_bounded = world.checks.taken_over || world.voter_checks.are_leases_off;
+    let bound_ms = if is_bounded { 2 * world.config.node_timeout_ms + 1000 } else { 0 };
     let (mut once, mut twice) = (0, 0);
     for host in &world.hosts {
         let accepts = host.accepts(world.now);
         twice |= once & accepts;
         once |= accepts;
     }
-    if world.checks.taken_over && world.network.is_parted() {
+    if is_bounded && world.network.is_parted() {
         world.checks.excuse_overlap(world.now);
     }
     world.checks.acceptors(world.now, twice, bound_ms)
@@ -123,7 +122,9 @@ fn follow(world: &mut World, host: HostId, primary: NodeId) {
     let reachable = source.filter(|source| {
         let place = &world.hosts[*source];
         let lame = place.routing.as_ref().is_some_and(|routing| routing.lame);
-        place.runs(now) && !lame && world.network.reaches(host, *source)
+        // A replica without a link refuses to be a source, as the server does.
+        let has_data = place.link_up || matches!(place.role, RoleChange::Primary { .. });
+        place.runs(now) && !lame && has_data && world.network.reaches(host, *source)
     });
     if !world.hosts[host].runs(now) {
         return;

@@ -34,26 +34,27 @@ pub struct Failure {
     pub what: String,
     /// Virtual milliseconds from the start.
     pub at_ms: u64,
+    /// It is a seed of the scenario with arbiters.
+    pub is_small: bool,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "seed {} after {} ms: {}\n  replay: cargo run --release -p holdfast-sim -- --seed {}",
-            self.seed, self.at_ms, self.what, self.seed
-        )
+        let Self { seed, what, at_ms, is_small } = self;
+        let small = if *is_small { " --small" } else { "" };
+        writeln!(out, "seed {seed} after {at_ms} ms: {what}")?;
+        write!(out, "  replay: cargo run --release -p holdfast-sim --{small} --seed {seed}")
     }
 }
 
 /// The cluster size and fault durations of a run.
-struct Shape {
-    primaries: usize,
+pub(crate) struct Shape {
+    pub(crate) primaries: usize,
     hosts: usize,
     /// How long faults happen.
     safety_ms: u64,
     /// How long one of them lasts at most.
-    lasts_ms_max: u64,
+    pub(crate) lasts_ms_max: u64,
 }
 
 /// Picks the shape and the settings. One run in 40 is a long one with long timeouts, which leaves
@@ -83,25 +84,57 @@ fn draw(dice: &mut SimRng, mutant: Option<Mutant>) -> (Shape, Config) {
     (Shape { primaries, hosts: primaries + replicas, safety_ms, lasts_ms_max }, config)
 }
 
+/// Picks one to three shards with one or two replicas each, and the operator's settings.
+fn draw_small(dice: &mut SimRng, mutant: Option<Mutant>) -> (Shape, Config) {
+    let primaries = *dice.one_of(&[1, 1, 2, 2, 3]).unwrap_or(&1);
+    let hosts = 2 * primaries + usize::from(dice.percent(35));
+    let config = Config {
+        cluster_id: Some(ClusterId([7; 20])),
+        node_timeout_ms: *dice.one_of(&[1000, 2000, 5000]).unwrap_or(&2000),
+        require_full_coverage: dice.percent(20),
+        allow_replica_migration: false,
+        mutant,
+        ..Config::default()
+    };
+    (Shape { primaries, hosts, safety_ms: SAFETY_PHASE_MS, lasts_ms_max: 4000 }, config)
+}
+
 /// Simulates one seed.
 ///
 /// # Errors
 /// The first invariant that was violated.
 pub fn simulate(seed: u64, mutant: Option<Mutant>, verbose: bool) -> Result<Coverage, Failure> {
+    let (mut world, shape) = prepare(seed, mutant, verbose, false);
+    let lived = whole_life(&mut world, &shape);
+    conclude(world, lived)
+}
+
+/// The world of a seed, before any host has started.
+pub(crate) fn prepare(
+    seed: u64,
+    mutant: Option<Mutant>,
+    verbose: bool,
+    is_small: bool,
+) -> (World, Shape) {
     let mut dice = SimRng::new(seed);
-    let (shape, config) = draw(&mut dice, mutant);
+    let (shape, config) = if is_small { draw_small } else { draw }(&mut dice, mutant);
     let clock_steps_ms = *dice.one_of(&[0, 0, 10_000, 3_600_000]).unwrap_or(&0);
     let mut world = World::new(seed, dice, shape.hosts, config);
     world.clock_steps_ms = clock_steps_ms;
     world.replicate_ms = if shape.safety_ms > SAFETY_PHASE_MS { 1000 } else { 100 };
-    world.verbose = verbose;
-    let lived = whole_life(&mut world, &shape);
-    world.coverage.virtual_ms = world.now - START_MS;
+    (world.verbose, world.is_small) = (verbose, is_small);
+    (world, shape)
+}
+
+/// The result of a run.
+pub(crate) fn conclude(mut world: World, lived: Result<(), String>) -> Result<Coverage, Failure> {
+    let at_ms = world.now - START_MS;
+    world.coverage.virtual_ms = at_ms;
     world.coverage.overlap_ms_max = world.checks.overlap_ms_max;
     world.coverage.lost_writes = world.truth.lost;
     match lived {
         Ok(()) => Ok(world.coverage),
-        Err(what) => Err(Failure { seed, what, at_ms: world.now - START_MS }),
+        Err(what) => Err(Failure { seed: world.seed, what, at_ms, is_small: world.is_small }),
     }
 }
 
@@ -124,9 +157,8 @@ fn whole_life(world: &mut World, shape: &Shape) -> Result<(), String> {
     cloned_volume::copied(world)
 }
 
-/// Ends all remaining faults. C4 must then hold within its bound, and keep holding.
-fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
-    let timeout = world.config.node_timeout_ms;
+/// Heals the network, and lets every process run.
+pub(crate) fn end_faults(world: &mut World) -> Result<(), String> {
     world.heal();
     for host in 0..world.hosts.len() {
         world.hosts[host].crash_after_vote = false;
@@ -135,8 +167,14 @@ fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
         world.go_on(host, world.hosts[host].life)?;
         world.start(host)?;
     }
+    Ok(())
+}
+
+/// Ends all remaining faults. C4 must then hold within its bound, and keep holding.
+pub(crate) fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
+    end_faults(world)?;
     let healed_from = world.now;
-    let bound = HEAL_TIMEOUTS_MAX * timeout;
+    let bound = HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
     // The slow network fault lasts until the last frame that it delayed has arrived.
     let delays_end = world.network.last_arrival();
     loop {
@@ -163,7 +201,7 @@ fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), String> {
 }
 
 /// Forms the cluster: assigns slots, introduces the hosts and configures replicas.
-fn form(world: &mut World, shape: &Shape) -> Result<(), String> {
+pub(crate) fn form(world: &mut World, shape: &Shape) -> Result<(), String> {
     for host in 0..shape.hosts {
         world.start(host)?;
     }
@@ -197,7 +235,7 @@ fn form(world: &mut World, shape: &Shape) -> Result<(), String> {
     })
 }
 
-fn wait(
+pub(crate) fn wait(
     world: &mut World,
     what: &str,
     mut holds: impl FnMut(&World) -> bool,
@@ -217,7 +255,7 @@ fn wait(
 pub(crate) fn whole(world: &World) -> Result<(), String> {
     for slot in SAMPLES {
         let mut named = None;
-        for host in 0..world.hosts.len() {
+        for host in (0..world.hosts.len()).filter(|host| !world.hosts[*host].is_retired) {
             let map = world.routing(host).ok_or_else(|| format!("host {host} is not running"))?;
             if !map.ok {
                 return Err(format!("host {host} reports that the cluster is down"));

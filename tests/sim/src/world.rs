@@ -18,6 +18,7 @@ use crate::host::{Held, Host, TransitRecord};
 use crate::network::{ConnId, End, HostId, Network};
 use crate::replication;
 use crate::rng::SimRng;
+use crate::voter_checks::{self, VoterChecks};
 
 /// The start of virtual time, as a plausible Unix timestamp.
 pub const START_MS: u64 = 1_700_000_000_000;
@@ -66,6 +67,10 @@ pub struct World {
     pub coverage: Coverage,
     /// The invariants.
     pub checks: Checks,
+    /// The invariant of the voter sets.
+    pub voter_checks: VoterChecks,
+    /// This is the scenario with arbiters.
+    pub is_small: bool,
     /// The writes that were acknowledged to clients.
     pub truth: Acknowledged,
     /// The configuration that all nodes share.
@@ -97,6 +102,8 @@ impl World {
             dice,
             coverage: Coverage::default(),
             checks: Checks::default(),
+            voter_checks: VoterChecks::default(),
+            is_small: false,
             truth: Acknowledged::default(),
             config,
             latency_ms_max: 3,
@@ -214,8 +221,10 @@ impl World {
         if self.verbose && !matches!(event, Event::Tick | Event::Replication(_)) {
             println!("{:>8} host {host} {}", self.now - START_MS, shorten(&event));
         }
+        let before = self.is_small.then(|| node.voters().clone());
         let ready = node.handle(now, event);
-        self.carry_out(host, ready)
+        self.carry_out(host, ready)?;
+        before.map_or(Ok(()), |before| voter_checks::turn(self, host, &before))
     }
 
     fn carry_out(&mut self, host: HostId, ready: Ready) -> Result<(), String> {
@@ -332,7 +341,12 @@ impl World {
     pub fn command(&mut self, host: HostId, command: ClusterCommand) -> Result<Reply, String> {
         let text = format!("{command:?}");
         let token = self.tell(host, command)?;
+        // The reply also waits for a failed write of nodes.conf, which is retried after a second.
+        let retry_at = self.hosts[host].disk_fails_until + 1200;
         self.run_until(self.now + 100)?;
+        if !self.answers.contains_key(&token) {
+            self.run_until(self.now.max(retry_at))?;
+        }
         let answer = self.answers.remove(&token);
         let answer = answer.ok_or_else(|| format!("host {host} did not answer {text}"))?;
         answer.map_err(|error| format!("host {host} refused {text}: {error}"))

@@ -2,12 +2,21 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
-use holdfast_sim::simulate;
+use holdfast_sim::{simulate, simulate_small};
 
 #[test]
 fn twenty_seeds_keep_every_invariant() {
     for seed in 1..=20 {
         if let Err(failure) = simulate(seed, None, false) {
+            panic!("{failure}");
+        }
+    }
+}
+
+#[test]
+fn ten_seeds_with_arbiters_keep_every_invariant() {
+    for seed in 1..=10 {
+        if let Err(failure) = simulate_small(seed, None, false) {
             panic!("{failure}");
         }
     }

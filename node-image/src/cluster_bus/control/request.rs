@@ -50,7 +50,7 @@ pub(crate) enum ControlCommand {
         /// `external-port`; 0 for none.
         port: u16,
     },
-    /// A CLUSTER command, `HOLDFAST ADOPT cluster-id` or `HOLDFAST SETSLOTS`.
+    /// A CLUSTER command, `HOLDFAST ADOPT cluster-id`, `HOLDFAST SETSLOTS` or `HOLDFAST VOTERS`.
     Cluster(ClusterCommand),
     /// `CLUSTER MIGRATESLOTS` and related commands.
     Migration(migration::MigrationCommand),
@@ -122,6 +122,19 @@ fn number(word: &[u8]) -> Result<u64, String> {
     number.ok_or_else(|| "ERR value is not an integer or out of range".to_owned())
 }
 
+/// `HOLDFAST VOTERS PRIMARIES`, or `HOLDFAST VOTERS id id id`.
+fn voters(words: &[&[u8]]) -> Result<ControlCommand, String> {
+    let arbiters = match words {
+        [word] if word.eq_ignore_ascii_case(b"primaries") => None,
+        ids => {
+            let ids = ids.iter().map(|id| node_id(id)).collect::<Result<Vec<_>, _>>()?;
+            let error = "ERR expected PRIMARIES, or the IDs of three different arbiters";
+            Some(holdfast_wire::voters::arbiters(ids).ok_or(error)?)
+        }
+    };
+    Ok(ControlCommand::Cluster(ClusterCommand::Voters(arbiters)))
+}
+
 fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
     let Some((name, rest)) = words.split_first() else { return Err(arity("holdfast")) };
     match (name.to_ascii_lowercase().as_slice(), rest) {
@@ -136,6 +149,7 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
             Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::Adopt(former))))
         }
         (b"adopt", _) => Err(arity("holdfast|adopt")),
+        (b"voters", ids) => voters(ids).map(ControlRequest::Order),
         (b"external", [b"-"]) => {
             Ok(ControlRequest::Order(ControlCommand::External { address: String::new(), port: 0 }))
         }

@@ -71,7 +71,7 @@ fn slot(arg: &[u8]) -> Result<Slot, CommandError> {
 /// `CLUSTER SLOT-STATS SLOTSRANGE first last` and
 /// `CLUSTER SLOT-STATS ORDERBY metric [LIMIT n] [ASC|DESC]`
 pub(super) fn slot_stats(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    if !ctx.core.is_cluster() {
+    if !ctx.core.is_sharded() {
         return Err(CommandError::new("ERR This instance has cluster support disabled"));
     }
     match args {

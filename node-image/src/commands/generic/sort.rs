@@ -239,7 +239,8 @@ fn elements(
 }
 
 fn sort_with(ctx: &mut Ctx<'_>, args: &[&[u8]], read_only: bool) -> CommandResult {
-    let cluster = ctx.core.is_cluster();
+    // The primary may be in standalone mode before this replica is.
+    let cluster = ctx.core.is_sharded() && !ctx.is_replay();
     let reads_all = ctx.is_replay() || acl::reads_all_keys(ctx.core, ctx.client, ctx.command, args);
     let patterns = |option: &str| match (cluster, reads_all) {
         (true, _) => {

@@ -33,7 +33,9 @@ pub(crate) fn awaits_lookup<A: AsRef<[u8]>>(core: &Core, command: &Command, args
     let (settings, _) = args.get(2..).unwrap_or_default().as_chunks();
     settings.iter().any(|[name, value]| match name.as_ref().to_ascii_lowercase().as_slice() {
         b"bind" => is_pending(&format!("{present} {}", String::from_utf8_lossy(value.as_ref()))),
-        b"port" | b"tls-port" | b"external-port" => is_pending(present),
+        b"port" | b"tls-port" | b"external-port" | b"read-port" | b"tls-read-port" => {
+            is_pending(present)
+        }
         _ => false,
     })
 }

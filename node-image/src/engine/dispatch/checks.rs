@@ -15,6 +15,7 @@ use super::spec::{Command, Flags, KeyUse};
 use super::{keys, script_flags};
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
+use crate::engine::standalone;
 use crate::messages::reply::CommandError;
 use list::{Request, Stop};
 
@@ -254,6 +255,12 @@ fn route(
     let Some(client) = core.clients.get(id) else { return Ok(None) };
     if !core.is_cluster() {
         return redirect(core, client, some_have).map_or(Ok(None), Err);
+    }
+    if core.standalone.is_on() && !client.kind.is_own() {
+        let data = Flags::WRITE.and(Flags::READONLY).and(Flags::MAY_REPLICATE);
+        let uses_data = some_have.0 & data.0 != 0 || !command.keys.is_empty();
+        let refusal = uses_data.then(|| standalone::refusal(core, id, some_have.has(Flags::WRITE)));
+        return refusal.flatten().map_or(Ok(None), Err);
     }
     if command.keys.is_empty() && !is_exec {
         return Ok(None);

@@ -199,7 +199,9 @@ impl PlainRequest<'_> {
         self.own.is_some()
             && core.routing.owner_number(slot) == self.own
             && core.routing.migrating_to(slot).is_none()
-            && (self.command.has_one_key() || are_in(core, self.db, slot, self.command, self.args))
+            && (self.command.has_one_key()
+                || core.standalone.is_on()
+                || are_in(core, self.db, slot, self.command, self.args))
     }
 
     /// Evicts keys if necessary. False if the command needs memory and there is none. Pushes that

@@ -13,6 +13,7 @@ use super::{Call, keys, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::replication::receive::memory_limit;
+use crate::engine::standalone;
 use crate::engine::{acl, persistence, replication};
 use crate::messages::reply::CommandError;
 
@@ -155,6 +156,12 @@ fn slot_for(
 ) -> Result<Option<Slot>, CommandError> {
     if !core.is_cluster() {
         return Ok(None);
+    }
+    if core.standalone.is_on() {
+        // A script without flags may write, although its request was admitted as a read.
+        let writes = rules.origin == Origin::Client && command.is_write();
+        let refusal = writes.then(|| standalone::refusal(core, rules.client, true));
+        return refusal.flatten().map_or(Ok(None), Err);
     }
     let mut found: Option<Slot> = None;
     let mut crosses = false;

@@ -235,6 +235,9 @@ pub(super) fn begin(
     if core.replication.is_replica() {
         return Err("this node became a replica".to_owned());
     }
+    if core.standalone.is_on() {
+        return Err(crate::engine::standalone::SLOTS_ARE_FIXED.to_owned());
+    }
     let me = core.routing.my_id;
     if slots.iter().any(|slot| core.routing.owner(slot).is_none_or(|owner| owner.id != me)) {
         return Err("this node no longer owns the slots".to_owned());

@@ -129,7 +129,7 @@ pub(crate) fn begin(
 ) -> Result<AnswerToken, CommandError> {
     // Waiting would not help the source, so fail immediately. Whoever requested the migration can
     // then name the current primary.
-    if core.replication.is_replica() || core.routing.lame {
+    if core.replication.is_replica() || core.routing.lame || core.standalone.is_on() {
         return Err(CommandError::new("ERR this node is not a primary that can import slots"));
     }
     let foreign = |slot| core.routing.owner(slot).is_none_or(|owner| owner.id != source);

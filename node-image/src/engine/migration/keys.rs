@@ -173,7 +173,7 @@ pub(crate) fn finish(core: &mut Core, lock: u64, arrived: &[usize]) -> bool {
         suspects.remove(key);
     }
     // Only in cluster mode: without slots, nothing would ever resolve a suspect.
-    if core.is_cluster() {
+    if core.is_sharded() {
         core.migrations.locks.suspects.extend(stay.iter().map(|(_, key, _)| key.clone()));
     }
     // A node that has become a replica meanwhile must not delete: that is up to its primary.

@@ -233,6 +233,9 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
         Loaded::Entry { db, key, value, expires_at_ms, usage } => {
             let db = db as usize;
             if db >= core.store.config().databases {
+                core.open_databases(core.loader_client);
+            }
+            if db >= core.store.config().databases {
                 return Err(format!(
                     "the data contains database {db}, which this node does not have; check \
                      `databases` and `cluster-enabled`"
@@ -329,6 +332,11 @@ fn finish(
     found: bool,
     was_orderly: bool,
 ) -> Result<(), BootError> {
+    if core.is_sharded() && crate::engine::standalone::keys_in_other_databases(core) > 0 {
+        let why = "the data has keys in databases other than 0, which cluster mode cannot serve; \
+                   set `holdfast-mode standalone` (spec.mode: Standalone) or `cluster-enabled no`";
+        return Err(BootError::Content(why.to_owned()));
+    }
     let (bytes, _) = core.persistence.boot.progress;
     let seconds = (core.now_ms - core.persistence.boot.began_ms) as f64 / 1000.0;
     if found {
@@ -402,8 +410,7 @@ fn is_bereft(core: &Core, found: bool) -> bool {
 }
 
 fn announce(core: &mut Core, found: bool) {
-    let databases = core.store.config().databases;
-    let keys: u64 = (0..databases).map(|db| core.store.len(db) as u64).sum();
+    let keys = core.store.total_len() as u64;
     let is_bereft = is_bereft(core, found);
     if core.is_cluster() {
         let marked = mark_path(&core.config).exists();

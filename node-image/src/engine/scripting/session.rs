@@ -210,7 +210,7 @@ fn check(ctx: &mut Ctx<'_>, flags: ScriptFlags, read_only: bool) -> Result<(), C
         return Ok(());
     }
     let said = !flags.has(ScriptFlags::UNSAID);
-    if said && flags.has(ScriptFlags::NO_CLUSTER) && core.is_cluster() {
+    if said && flags.has(ScriptFlags::NO_CLUSTER) && core.is_sharded() {
         return Err(CommandError::new(
             "ERR Can not run script on cluster, 'no-cluster' flag is set.",
         ));

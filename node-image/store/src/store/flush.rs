@@ -198,6 +198,8 @@ impl Store {
         self.flush_all();
         self.cuts.end_walks();
         self.dbs = other.dbs;
+        // This store may have grown during the sync.
+        self.grow(0);
         self.entry_bytes = other.entry_bytes;
         // The entries carry the other store's snapshot numbers.
         self.cuts.count_on(&other.cuts);

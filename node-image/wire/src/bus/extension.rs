@@ -5,6 +5,7 @@
 //! Holdfast nodes.
 
 use crate::id::{BootId, ClusterId, NodeId, ShardId};
+use crate::voters::Announcement;
 
 use super::{Extensions, Holdfast};
 
@@ -22,6 +23,12 @@ pub const HOLDFAST: u16 = 0x4846;
 
 /// Holdfast only: the sender's `host:port` for external clients, ended by a zero byte.
 pub const EXTERNAL: u16 = 0x4847;
+
+/// Holdfast only: flags (1), then the text of [`crate::voters::Voters`], ended by a zero byte.
+pub const VOTERS: u16 = 0x4848;
+
+const STORED: u8 = 1;
+const CONFIRMED: u8 = 2;
 
 const LAME: u8 = 1;
 const TAKE_OVER: u8 = 2;
@@ -60,6 +67,10 @@ pub(super) fn write(out: &mut Vec<u8>, extensions: &Extensions) -> u16 {
     if let Some(address) = &extensions.external {
         push(EXTERNAL, &ended(address));
     }
+    if let Some(Announcement { voters, is_stored, is_confirmed }) = &extensions.voters {
+        let flags = if *is_stored { STORED } else { 0 } | if *is_confirmed { CONFIRMED } else { 0 };
+        push(VOTERS, &[vec![flags], ended(&voters.to_string())].concat());
+    }
     count
 }
 
@@ -89,6 +100,7 @@ pub(super) fn read(into: &mut Extensions, kind: u16, content: &[u8]) -> Option<(
         SHARD => into.shard = Some(ShardId::from_ascii(content.get(..40)?).ok()?),
         HOLDFAST => into.holdfast = Some(read_holdfast(content)?),
         EXTERNAL => into.external = Some(text(content)?).filter(|address| !address.is_empty()),
+        VOTERS => into.voters = Some(read_voters(content)?),
         _ => into.unknown += 1,
     }
     Some(())
@@ -106,6 +118,13 @@ fn read_holdfast(content: &[u8]) -> Option<Holdfast> {
         take_over: flags & TAKE_OVER != 0,
         leases: flags & LEASES != 0,
     })
+}
+
+fn read_voters(content: &[u8]) -> Option<Announcement> {
+    let (flags, rest) = content.split_first()?;
+    let text = std::ffi::CStr::from_bytes_until_nul(rest).ok()?.to_str().ok()?;
+    let (is_stored, is_confirmed) = (flags & STORED != 0, flags & CONFIRMED != 0);
+    Some(Announcement { voters: text.parse().ok()?, is_stored, is_confirmed })
 }
 
 /// A name up to its zero byte: printable ASCII without spaces, at most 255 bytes.

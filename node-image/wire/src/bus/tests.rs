@@ -41,7 +41,9 @@ fn gossip(node: u8) -> Gossip {
 }
 
 fn extensions() -> Extensions {
+    let voters = "0;1".parse().unwrap();
     Extensions {
+        voters: Some(Announcement { voters, is_stored: true, is_confirmed: false }),
         hostname: Some("cache-0-0.cache-nodes".to_owned()),
         human_name: Some("seven".to_owned()),
         shard: Some(ShardId([9; 20])),

@@ -161,8 +161,9 @@ const ROUTING: Check = Check {
         request.slot = route(core, id, command, args, asking, some_have).map_err(Stop::Refuse)?;
         Ok(())
     },
-    is_idle: |core, _| {
+    is_idle: |core, client| {
         !core.replication.is_replica()
+            && !client.is_reader
             && (!core.is_cluster() || (core.routing.ok && !core.routing.lame))
     },
     passes: Some(|core, request| request.find_slot(core)),

@@ -1,0 +1,39 @@
+//! Deferred replies, which a handler promises and another thread or a later turn delivers.
+
+use holdfast_wire::resp::ReplyBuf;
+
+use super::Core;
+use crate::engine::clients::ClientId;
+use crate::messages::reply::AnswerToken;
+
+impl Core {
+    pub(crate) fn new_answer_token(&mut self, client: ClientId) -> AnswerToken {
+        self.next_answer += 1;
+        let token = AnswerToken(self.next_answer);
+        self.answers.insert(token, client);
+        token
+    }
+
+    /// Delivers a deferred reply. An unknown token belongs to a client that has disconnected.
+    pub fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
+        let Some(id) = self.answers.remove(&token) else { return };
+        let after = self.reply_after();
+        let Some(client) = self.clients.get_mut(id) else { return };
+        let mut reply = ReplyBuf::new(client.protocol);
+        if !client.waits_unanswered {
+            write(&mut reply);
+        }
+        if client.output.keep_promise(token, reply.into_bytes(), after) {
+            client.promised = client.promised.saturating_sub(1);
+        }
+        if !client.is_waiting() {
+            self.to_resume.push(id);
+        }
+        self.want_flush(id);
+    }
+
+    /// Drops the deferred replies of a client that has disconnected.
+    pub(crate) fn forget_answers(&mut self, id: ClientId) {
+        self.answers.retain(|_, client| *client != id);
+    }
+}

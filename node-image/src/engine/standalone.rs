@@ -1,0 +1,221 @@
+//! Standalone mode: a cluster of one shard that appears to clients as one plain server (ADR 43).
+//!
+//! Replication, elections and leases work as in any cluster. But a plain client follows no
+//! redirect, so each connection is routed once, when it is accepted:
+//!
+//! ```text
+//!   the primary                     serves it
+//!   a replica that has its primary  relays it (`net/relay.rs`)
+//!   any other replica               holds it, because a failover ends within seconds
+//! ```
+//!
+//! When the primary changes, it and the replicas close these connections, and clients reconnect.
+//! Connections to `read-port` are always served locally, and stay open.
+//!
+//! Slots never move in this mode: an effect carries only its first key's slot.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use holdfast_wire::id::NodeId;
+use holdfast_wire::slot::{SLOTS, Slot};
+use holdfast_wire::state::ClientMode;
+use mio::net::TcpStream;
+
+use crate::config::Config;
+use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::core::Core;
+use crate::engine::dispatch;
+use crate::engine::persistence::save;
+use crate::messages::reply::CommandError;
+use crate::net::relay::{DRAIN_TIMEOUT, Relay};
+
+pub(crate) const SLOTS_ARE_FIXED: &str = "slots cannot move unless holdfast-mode is cluster";
+
+/// Client libraries retry after LOADING, unlike after CLUSTERDOWN or MASTERDOWN.
+const UNAVAILABLE: CommandError =
+    CommandError::new("LOADING No primary is available through this node; reconnect and try again");
+const READ_PORT: CommandError =
+    CommandError::new("READONLY You can't write against a read only replica.");
+
+/// A connection that has been accepted, but is neither served nor relayed yet.
+pub(crate) struct Incoming {
+    pub(crate) socket: TcpStream,
+    pub(crate) address: SocketAddr,
+    pub(crate) secured: bool,
+    pub(crate) since_ms: i64,
+}
+
+/// The command thread's state for standalone mode.
+#[derive(Default)]
+pub(crate) struct Standalone {
+    mode: ClientMode,
+    /// This node owns every slot and may serve them.
+    serves: bool,
+    /// The primary that the relayed connections lead to.
+    primary: Option<NodeId>,
+    /// Started with the first relayed connection.
+    relay: Option<Relay>,
+    pub(crate) held: Vec<Incoming>,
+}
+
+impl Standalone {
+    pub(crate) fn is_on(&self) -> bool {
+        self.mode != ClientMode::Cluster
+    }
+
+    /// The number of relayed connections.
+    pub(crate) fn relayed(&self) -> usize {
+        self.relay.as_ref().map_or(0, Relay::len)
+    }
+
+    /// The file descriptors of connections that are not clients of this node.
+    pub(crate) fn sockets(&self) -> usize {
+        2 * self.relayed() + self.held.len()
+    }
+
+    pub(crate) fn relay(&mut self, client: TcpStream, primary: TcpStream) -> std::io::Result<()> {
+        let relay = self.relay.take().map_or_else(Relay::start, Ok)?;
+        self.relay.insert(relay).open(client, primary);
+        Ok(())
+    }
+
+    /// Delivers the last replies of relayed connections, before the process exits.
+    pub(crate) fn finish(&mut self) {
+        self.held.clear();
+        self.relay.take().into_iter().for_each(Relay::finish);
+    }
+}
+
+impl Core {
+    /// True if clients see a Redis Cluster, with slots and redirects.
+    pub fn is_sharded(&self) -> bool {
+        self.is_cluster() && !self.standalone.is_on()
+    }
+
+    /// True if a client may use databases other than 0. The stream and the loader always may, and
+    /// get them now: what they replay can be older than the change to cluster mode.
+    pub(crate) fn open_databases(&mut self, id: ClientId) -> bool {
+        let is_replay = self.clients.get(id).is_some_and(|client| client.kind.is_own());
+        if is_replay && self.is_cluster() {
+            self.store.grow(self.config.standalone_databases());
+        }
+        is_replay || !self.is_cluster() || self.standalone.mode == ClientMode::Standalone
+    }
+}
+
+/// Where a new connection goes.
+pub(crate) enum Destination {
+    Here,
+    Primary(SocketAddr),
+    /// This replica has no primary at the moment.
+    Unknown,
+}
+
+/// Routes a new connection to a client port.
+pub(crate) fn destination(core: &Core, secured: bool) -> Destination {
+    if !core.standalone.is_on() || core.routing.my_primary.is_none() {
+        return Destination::Here;
+    }
+    primary_address(core, secured).map_or(Destination::Unknown, Destination::Primary)
+}
+
+/// The primary's address, once it has accepted this replica. An address that is only remembered may
+/// now lead to another cluster, or back to this node.
+fn primary_address(core: &Core, secured: bool) -> Option<SocketAddr> {
+    let link = core.replication.following.as_ref()?;
+    let ports = core.routing.node(core.standalone.primary?)?.ports;
+    let port = if secured { ports.tls } else { ports.plain };
+    let is_accepted = link.is_streaming() || link.receiving_bytes().is_some();
+    (is_accepted && port != 0).then_some(SocketAddr::new(link.address.host.parse().ok()?, port))
+}
+
+/// The error for a client's request that uses data, if this node must not run it.
+pub(crate) fn refusal(core: &mut Core, id: ClientId, writes: bool) -> Option<CommandError> {
+    let is_reader = core.clients.get(id)?.is_reader;
+    if is_reader && writes {
+        return Some(READ_PORT);
+    }
+    if core.standalone.serves || is_reader && core.replication.held.copy().is_some() {
+        return None;
+    }
+    // The next connection may reach a node that can serve.
+    core.close_after_reply(id);
+    Some(UNAVAILABLE)
+}
+
+/// Checks a change of `holdfast-mode` at run time.
+pub(crate) fn check_mode(core: &Core, new: &Config) -> Result<(), &'static str> {
+    publish(core);
+    let owner = |slot| core.routing.owner_number(slot);
+    let is_split = || Slot::all().any(|slot| owner(slot) != owner(Slot(0)));
+    let is_moving =
+        || core.migrations.exports.is_any() || Slot::all().any(|slot| core.routing.in_motion(slot));
+    match (core.standalone.mode, new.client_mode()) {
+        (ClientMode::Cluster, ClientMode::Cluster) => Ok(()),
+        (_, ClientMode::Cluster) if keys_in_other_databases(core) > 0 => {
+            Err("databases other than 0 have keys; move or delete them first")
+        }
+        (ClientMode::Cluster, _) if is_split() || is_moving() => {
+            Err("one primary must own all slots, and none may be migrating")
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn keys_in_other_databases(core: &Core) -> usize {
+    core.store.total_len() - core.store.len(0)
+}
+
+/// Publishes the counters that other threads read.
+pub(crate) fn publish(core: &Core) {
+    let stats = &core.shared.stats;
+    stats.keys_in_other_databases.set(keys_in_other_databases(core) as i64);
+    stats.relayed_clients.set(core.standalone.relayed() as i64);
+}
+
+/// Applies `holdfast-mode`.
+pub(crate) fn on_config(core: &mut Core) {
+    let mode = core.config.client_mode();
+    let before = std::mem::replace(&mut core.standalone.mode, mode);
+    if before == mode {
+        return;
+    }
+    core.store.grow(core.config.databases());
+    if mode == ClientMode::Cluster && !core.config.save_points().is_empty() {
+        // The last snapshot may have keys in other databases, and could not be loaded.
+        save::soon(core);
+    }
+    // A client has chosen its protocol for the former mode.
+    let is_other_kind = [before, mode].contains(&ClientMode::Cluster);
+    dismiss(core, |client| is_other_kind || mode == ClientMode::Transition && client.db != 0);
+    on_routing(core);
+}
+
+/// Ends the connections that no longer lead to the primary.
+pub(crate) fn on_routing(core: &mut Core) {
+    let (routing, is_on) = (&core.routing, core.standalone.is_on());
+    let is_up = is_on && routing.ok;
+    let serves = is_up && !routing.lame && routing.slots_of(routing.my_id).len() == SLOTS;
+    let has_failed = |id: &NodeId| routing.node(*id).is_none_or(|node| node.failed);
+    let primary = routing.my_primary.filter(|id| is_up && !has_failed(id));
+    let former = std::mem::replace(&mut core.standalone.primary, primary);
+    if let (Some(former), Some(relay)) = (former, &core.standalone.relay)
+        && primary != Some(former)
+    {
+        relay.drain(if has_failed(&former) { Duration::ZERO } else { DRAIN_TIMEOUT });
+    }
+    if std::mem::replace(&mut core.standalone.serves, serves) && !serves {
+        dismiss(core, |client| !client.is_reader);
+    }
+}
+
+/// Closes clients once they have the replies so far. Their other requests never run.
+fn dismiss(core: &mut Core, goes: impl Fn(&Client) -> bool) {
+    let normal = core.clients.iter().filter(|client| client.kind == ClientKind::Normal);
+    let ids: Vec<_> = normal.filter(|client| goes(client)).map(|client| client.id).collect();
+    for id in ids {
+        dispatch::forget(core, id);
+        core.close_after_reply(id);
+    }
+}
