@@ -68,6 +68,45 @@ spec:
           spec:
             description: The desired state of the cluster. Only `shards` is required.
             properties:
+              arbiters:
+                default: {}
+                description: Automatic failover with one or two shards.
+                properties:
+                  enabled:
+                    description: |-
+                      Runs the arbiters, so that one or two shards fail over without the operator, even when a
+                      Kubernetes node crashes or is cut off. There are none with three or more shards, or without
+                      replicas. Defaults to `status.arbitersByDefault`, which is true for new clusters.
+                    type: boolean
+                  resources:
+                    description: |-
+                      CPU and memory of each arbiter. Defaults to requests of 10m and 32Mi and a limit of 128Mi,
+                      and to a limit of 250m if `spec.resources` limits the CPU.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          not:
+                            maxLength: 0
+                            maximum: 0.0
+                            minLength: 1
+                            minimum: 1.0
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: 'Resource limits, for example `memory: 4Gi`.'
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          not:
+                            maxLength: 0
+                            maximum: 0.0
+                            minLength: 1
+                            minimum: 1.0
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                        maxProperties: 16
+                        type: object
+                    type: object
+                type: object
               auth:
                 default:
                   defaultUser:
@@ -518,7 +557,7 @@ spec:
                   databases:
                     description: Not allowed.
                     enum:
-                    - none (a cluster has only database 0)
+                    - none (set spec.databases instead)
                     x-kubernetes-preserve-unknown-fields: true
                   dbfilename:
                     description: Not allowed.
@@ -582,6 +621,11 @@ spec:
                     minimum: 0.0
                     pattern: ^[0-9.]
                     x-kubernetes-int-or-string: true
+                  holdfast-arbiter:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.arbiters instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-cluster-id:
                     description: Not allowed.
                     enum:
@@ -601,6 +645,11 @@ spec:
                     description: Not allowed.
                     enum:
                     - none (set spec.rebalance.bandwidthPerSecond instead)
+                    x-kubernetes-preserve-unknown-fields: true
+                  holdfast-mode:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.mode instead)
                     x-kubernetes-preserve-unknown-fields: true
                   holdfast-pod-uid:
                     description: Not allowed.
@@ -873,6 +922,11 @@ spec:
                   rdbcompression:
                     description: Compress strings in snapshots.
                     pattern: ^(yes|no|true|false)$|[A-Z]
+                    x-kubernetes-preserve-unknown-fields: true
+                  read-port:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.mode instead)
                     x-kubernetes-preserve-unknown-fields: true
                   rename-command:
                     description: Not allowed.
@@ -1195,6 +1249,11 @@ spec:
                   tls-protocols:
                     description: 'Allowed TLS versions: `TLSv1.2`, `TLSv1.3` or both; empty means both.'
                     x-kubernetes-preserve-unknown-fields: true
+                  tls-read-port:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.mode instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   tls-replication:
                     description: Not allowed.
                     enum:
@@ -1277,6 +1336,14 @@ spec:
                 - Block
                 - ReassignEmpty
                 type: string
+              databases:
+                description: |-
+                  Number of databases in `Standalone` mode, from 1 to 256. A change triggers a rolling
+                  restart. Defaults to 16.
+                format: int32
+                maximum: 256.0
+                minimum: 1.0
+                type: integer
               deletionPolicy:
                 default: Delete
                 description: |-
@@ -1348,9 +1415,9 @@ spec:
                   quorumLoss:
                     default: Auto
                     description: |-
-                      What to do when the nodes cannot hold an election, because a majority of primaries is down
-                      or there are fewer than three. `Auto` promotes a replica once its primary is confirmed dead.
-                      `Manual` waits for you to do it. Defaults to `Auto`.
+                      What to do when the nodes cannot hold an election, because a majority of the voters is down,
+                      or there are fewer than three shards and no arbiters. `Auto` promotes a replica once its
+                      primary is confirmed dead. `Manual` waits for you to do it. Defaults to `Auto`.
                     enum:
                     - Auto
                     - Manual
@@ -1416,6 +1483,17 @@ spec:
                   minLength: 1
                   minimum: 1.0
                 x-kubernetes-preserve-unknown-fields: true
+              mode:
+                default: Cluster
+                description: |-
+                  How the cluster appears to clients. `Cluster` needs a cluster client. `Standalone` is one
+                  plain Redis server with several databases, and requires `shards: 1`. A change keeps the data
+                  and restarts no pod, but closes client connections. The change to `Cluster` is held back
+                  while a database other than 0 has keys. Defaults to `Cluster`.
+                enum:
+                - Cluster
+                - Standalone
+                type: string
               monitoring:
                 default:
                   podMonitor:
@@ -4849,11 +4927,19 @@ spec:
             - fieldPath: .shards
               message: this edit removes more shards than scaleIn.maxStep allows; scale in by smaller steps
               rule: '!has(self.scaleIn) || !has(self.scaleIn.maxStep) || self.scaleIn.maxStep == 0 || oldSelf.shards - self.shards <= self.scaleIn.maxStep'
+            - fieldPath: .shards
+              message: spec.mode Standalone requires spec.shards to be 1; for more shards, set spec.mode to Cluster
+              rule: '!has(self.mode) || self.mode != ''Standalone'' || self.shards == 1'
           status:
             default:
               observedGeneration: -1
             description: The observed state of the cluster.
             properties:
+              arbitersByDefault:
+                description: |-
+                  The default of `spec.arbiters.enabled`. It is false for a cluster that was created before
+                  arbiters existed, so that an upgrade of the operator adds no pods.
+                type: boolean
               autoscalingPause:
                 description: Why a HorizontalPodAutoscaler gets no metrics at present. Absent when it does.
                 properties:
@@ -4863,6 +4949,16 @@ spec:
                     type: string
                   until:
                     description: When the pause ends, in RFC 3339 format. Absent while the cause lasts.
+                    type: string
+                type: object
+              binding:
+                description: |-
+                  The Secret with the connection details, in the Service Binding layout. Absent if a Secret
+                  that the operator did not create has its name.
+                properties:
+                  name:
+                    default: ''
+                    description: Name of the Secret.
                     type: string
                 type: object
               certificate:
@@ -5003,6 +5099,11 @@ spec:
                     description: |-
                       Name of the Secret with the `default` user's password. Empty if that user is disabled, has
                       no password, or has it in a file.
+                    type: string
+                  replicas:
+                    description: |-
+                      Host and port of the Service that serves reads from replicas. Absent unless `spec.mode` is
+                      `Standalone`.
                     type: string
                   service:
                     default: ''

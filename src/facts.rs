@@ -45,10 +45,13 @@ pub struct Observed {
     pub has_finalizer: bool,
     /// The platform is OpenShift, which assigns the pods' user and group IDs.
     pub is_openshift: bool,
-    /// StatefulSets of this cluster, ordered by name.
+    /// The shards' StatefulSets, ordered by name.
     pub stateful_sets: Vec<StatefulSetFact>,
-    /// Pods of this cluster, ordered by name.
+    /// The shards' pods, ordered by name.
     pub pods: Vec<PodFact>,
+    /// The arbiters' pods, ordered by name. Their `shard` is 0 and means nothing. Their
+    /// StatefulSet is among the `objects`.
+    pub arbiters: Vec<PodFact>,
     /// The last known state of pods that this operator process has seen and that are now gone. Each
     /// is kept while a node still lists it, and is `Silent` since it disappeared. Empty after a
     /// restart of the operator.
@@ -68,6 +71,8 @@ pub struct Observed {
     pub ca_digest: String,
     /// A Secret that the operator did not create has the name of the users Secret.
     pub has_foreign_users_secret: bool,
+    /// The same for the connection Secret.
+    pub has_foreign_connection_secret: bool,
     /// The Kubernetes nodes that were read, by name. See [`MachineFact`].
     pub machines: BTreeMap<String, MachineFact>,
     /// Lost Kubernetes nodes, local volumes, and where pods could move.
@@ -187,7 +192,7 @@ pub struct OomKill {
 }
 
 /// A pod, and its node's reported state.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct PodFact {
     /// Name, `<cluster>-<shard>-<ordinal>`.
     pub name: String,
@@ -280,9 +285,10 @@ pub struct Incarnation {
 }
 
 /// The result of querying a node.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub enum NodeView {
     /// It was not asked, since its pod has no address yet.
+    #[default]
     NotAsked,
     /// It did not respond within one second. It may still be healthy and own slots.
     Silent {
@@ -368,6 +374,6 @@ pub struct ObjectFact {
     /// For a Secret: the names of its keys. Empty for others. Values are never observed.
     pub keys: Vec<String>,
     /// The object as the API server gave it, to notice foreign edits. Null for a Secret, except
-    /// the users Secret: its resource version, and under `stringData` its files of digests.
+    /// the users and connection Secrets, whose `stringData` has digests in place of passwords.
     pub live: serde_json::Value,
 }

@@ -8,6 +8,7 @@
 //! one.
 
 mod add_ons;
+pub(crate) mod connection;
 mod history;
 mod kube;
 mod nodes;
@@ -104,6 +105,7 @@ pub async fn observe(
         is_openshift: ctx.is_openshift,
         stateful_sets: kube::stateful_sets(&ctx.shelves, key, &object),
         pods: kube::pods(&ctx.shelves, key),
+        arbiters: kube::arbiters(&ctx.shelves, key),
         volumes: kube::volumes(&ctx.shelves, key),
         objects: kube::objects(&ctx.shelves, key, &object),
         ..Observed::default()
@@ -121,8 +123,10 @@ pub async fn observe(
     }
     observed.objects.extend(passwords.facts);
     references::observe(ctx, key, &object, history, &mut observed).await?;
+    connection::observe(ctx, key, &object, history, &mut observed).await?;
     if let Some(password) = &control_password {
-        nodes::ask_all(ctx, key, &mut observed.pods, password, history).await;
+        let pods = observed.pods.iter_mut().chain(&mut observed.arbiters).collect();
+        nodes::ask_all(ctx, key, pods, password, history).await;
     }
     observed.certificate = references::certificate(key, &object.spec, history, &observed);
     // Reads that can wait must not delay a failover.
@@ -132,9 +136,10 @@ pub async fn observe(
     observed.obstacles = history.obstacles.refresh(ctx, key, &observed, has_time).await;
     if has_time {
         history.add_ons.refresh(ctx, key, &object).await;
-        kube::learn_zones(ctx, &observed.pods, history).await;
+        kube::learn_zones(ctx, &observed, history).await;
     }
-    for pod in observed.pods.iter_mut().filter(|pod| pod.zone.is_empty()) {
+    let pods = observed.pods.iter_mut().chain(&mut observed.arbiters);
+    for pod in pods.filter(|pod| pod.zone.is_empty()) {
         pod.zone = history.zones.get(&pod.machine).cloned().unwrap_or_default();
     }
     observed.objects.extend_from_slice(&history.add_ons.facts);

@@ -6,8 +6,10 @@
 //! crash between any two steps harmless.
 
 mod adoption;
+pub(crate) mod arbiters;
 pub(crate) mod balance;
 mod bootstrap;
+mod connection;
 mod context;
 mod deletion;
 mod edits;
@@ -20,6 +22,7 @@ mod liveness;
 mod lost_node;
 pub(crate) mod memory;
 mod metadata;
+pub(crate) mod mode;
 mod mounts;
 mod objects;
 mod open_slots;
@@ -101,6 +104,8 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     }
     let cluster = &*passwords::with_recorded_source(cluster, observed);
     let cluster = &*tls::for_pods(cluster, observed);
+    let (cluster, mode_wait) = mode::for_nodes(cluster, observed);
+    let cluster = &*cluster;
     let memory = memory::settings(cluster, observed);
     if let Some(message) = memory.held_back.filter(|_| memory.is_blocked) {
         plan.wait(WaitingFor::NoRoom, &cluster.name, message);
@@ -112,6 +117,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     if hibernation::takes_over(&context, &mut plan) {
         return plan;
     }
+    plan.waiting_on.extend(mode_wait);
     failover::failover(&context, &mut plan);
     presence::presence(&context, &mut plan);
     lost_node::replace_lost_pods(&context, &mut plan);
@@ -125,6 +131,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     join::join(&context, &mut plan);
     join::forget_ghosts(&context, &mut plan);
     replicas::replicas(&context, &mut plan);
+    arbiters::arbiters(&context, &mut plan);
     open_slots::repair(&context, &mut plan);
     slots::slots(&context, &mut plan);
     scale::scale_in(&context, &mut plan);

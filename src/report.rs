@@ -26,17 +26,19 @@ mod verdict;
 pub use events::EventNote;
 
 use holdfast_wire::slot::SLOTS;
+use holdfast_wire::state::ClientMode;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::api::conditions::ConditionType;
 use crate::api::quantity;
 use crate::api::{
-    Endpoints, RedisCluster, RedisClusterStatus, ReplicaStatus, SecretKey, ShardStatus, SlotCounts,
+    Binding, Endpoints, RedisCluster, RedisClusterStatus, ReplicaStatus, SecretKey, ShardStatus,
+    SlotCounts,
 };
 use crate::facts::Observed;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, memory, slots_text};
-use crate::resources::{CLIENT_PORT, TLS_PORT, revision};
+use crate::resources::{CLIENT_PORT, Kind, TLS_PORT, connection_name, replicas_name, revision};
 use crate::validate::{InvalidSpec, ValidatedCluster, image};
 use conditions::Facts;
 use incidents::IncidentLog;
@@ -73,6 +75,7 @@ pub fn report(
     let standing = object.status.clone().unwrap_or_default();
     let cluster = &*crate::plan::passwords::with_recorded_source(cluster, observed);
     let cluster = &*crate::plan::tls::for_pods(cluster, observed);
+    let cluster = &*crate::plan::mode::for_nodes(cluster, observed).0;
     let carried = carried_after(observed, outcome);
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
@@ -89,6 +92,8 @@ pub fn report(
         restart: carried.restart,
         storage: carried.storage,
         healing_since_ms: carried.healing_since_ms,
+        arbiters_by_default: carried.arbiters_by_default,
+        binding: binding(cluster, observed),
         current_epoch: current_epoch(&topology),
         slots: slot_counts(&topology),
         endpoints: Some(endpoints(cluster, &topology)),
@@ -134,17 +139,22 @@ fn endpoints(cluster: &ValidatedCluster, topology: &Topology<'_>) -> Endpoints {
     let password: SecretKey = password.filter(|_| !cluster.is_default_disabled).unwrap_or_default();
     let external = topology.members.values().filter_map(|member| member.state.external.as_ref());
     let external = external.filter(|address| !address.is_empty());
+    let port = if tls.is_none_or(|tls| tls.plaintext_port) { CLIENT_PORT } else { TLS_PORT };
+    let replicas = format!("{}.{}.svc:{port}", replicas_name(&cluster.name), cluster.namespace);
     Endpoints {
-        service: if tls.is_none_or(|tls| tls.plaintext_port) {
-            at(CLIENT_PORT)
-        } else {
-            at(TLS_PORT)
-        },
+        service: at(port),
+        replicas: if cluster.mode == ClientMode::Cluster { String::new() } else { replicas },
         tls: tls.map(|_| at(TLS_PORT)).unwrap_or_default(),
         external: external.take(EXTERNAL_MAX).cloned().collect(),
         password_secret: password.name,
         password_key: password.key,
     }
+}
+
+fn binding(cluster: &ValidatedCluster, observed: &Observed) -> Option<Binding> {
+    let name = connection_name(&cluster.name);
+    let mut secrets = observed.objects.iter().filter(|fact| fact.kind == Kind::Secret);
+    secrets.any(|fact| fact.name == name).then_some(Binding { name })
 }
 
 fn volume_size(cluster: &ValidatedCluster, observed: &Observed) -> String {

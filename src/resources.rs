@@ -4,8 +4,10 @@
 //! The same spec always gives the same bytes. Their hash is stored in an annotation, which tells
 //! the planner whether the desired object has changed.
 
+mod arbiters;
 mod certificate;
 mod config_map;
+mod connection;
 mod external;
 mod network_policy;
 mod object;
@@ -20,15 +22,18 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub(crate) use config_map::{backlog_in, revision_in};
+pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
+pub(crate) use config_map::{backlog_in, directive_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};
+pub use connection::{Connection, connection, connection_name};
 pub use external::{pod_of as pod_of_external, service_name as external_name};
 pub use object::{Kind, Object, is_within};
 #[cfg(feature = "client")]
 pub(crate) use password_source::PASSWORD_VOLUME;
 pub use pod::{GRACE_SECONDS, revision};
 pub use secret::secret;
-pub use service::nodes_name;
+pub(crate) use service::is_of_a_role;
+pub use service::{nodes_name, replicas_name};
 pub use stateful_set::stateful_set;
 pub(crate) use users::with_former_digests;
 pub(crate) use users::{KEYS as USERS_KEYS, users_in, users_with};
@@ -55,6 +60,10 @@ pub const CLIENT_PORT: u16 = 6379;
 pub const TLS_PORT: u16 = 6380;
 /// Port for clients from outside; it speaks TLS where the cluster has TLS.
 pub const EXTERNAL_PORT: u16 = 6381;
+/// Port for reads from any node in standalone mode.
+pub const READ_PORT: u16 = 6382;
+/// The same with TLS.
+pub const TLS_READ_PORT: u16 = 6383;
 /// Port of the cluster bus.
 pub const BUS_PORT: u16 = 16379;
 /// Port for the operator.
@@ -71,8 +80,13 @@ fn client_ports(cluster: &ValidatedCluster) -> Vec<(&'static str, u16)> {
     ports
 }
 
-/// All objects except Secrets and StatefulSets, in the order to apply them: identity, network,
-/// configuration, budgets. `shards` maps each shard to its number of pods.
+/// The read port that goes with a client port.
+fn read_port(client_port: u16) -> u16 {
+    if client_port == TLS_PORT { TLS_READ_PORT } else { READ_PORT }
+}
+
+/// All objects except Secrets, StatefulSets and the arbiters' own, in the order to apply them:
+/// identity, network, configuration, budgets. `shards` maps each shard to its number of pods.
 pub fn foundations(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,
@@ -84,6 +98,7 @@ pub fn foundations(
         service::clients(cluster),
         config_map::config_map(cluster, cluster_id),
     ];
+    objects.extend(service::by_role(cluster));
     objects.extend(certificate::certificate(cluster));
     objects.extend(pod_monitor::pod_monitor(cluster));
     objects.extend(network_policy::network_policy(cluster));
@@ -125,15 +140,21 @@ pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
         Kind::ConfigMap => name == config_map::name(cluster),
         Kind::Secret => {
             name == users_name(cluster)
+                || name == connection_name(cluster)
                 || SecretPurpose::ALL.iter().any(|purpose| name == purpose.secret_name(cluster))
         }
         Kind::Service => {
             let pod = pod_of_external(name).and_then(|pod| parse_pod_name(cluster, pod));
-            name == cluster || name == nodes_name(cluster) || pod.is_some()
+            name == cluster
+                || name == nodes_name(cluster)
+                || pod.is_some()
+                || is_of_a_role(cluster, name)
         }
-        Kind::NetworkPolicy | Kind::Certificate | Kind::PodMonitor => name == nodes_name(cluster),
+        Kind::NetworkPolicy => name == nodes_name(cluster) || name == arbiters_name(cluster),
+        Kind::Certificate | Kind::PodMonitor => name == nodes_name(cluster),
         Kind::PodDisruptionBudget | Kind::StatefulSet => {
             parse_pod_name(cluster, &format!("{name}-0")).is_some()
+                || name == arbiters_name(cluster)
         }
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::id::ClusterId;
+use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 
 use crate::api::quantity::{self, Amount, text_of};
@@ -22,6 +23,7 @@ mod options;
 mod passwords;
 mod pod_template;
 mod sizes;
+mod users;
 
 pub use metadata::ObjectSettings;
 pub use options::EngineOptions;
@@ -71,6 +73,16 @@ pub struct ValidatedCluster {
     pub shards: u16,
     /// Replicas of each primary.
     pub replicas_per_shard: u16,
+    /// How the nodes appear to clients. During a change, the planner sets the present stage.
+    pub mode: ClientMode,
+    /// The only pod that the client Service leads to, while the planner bypasses a failed one.
+    pub service_pod: Option<String>,
+    /// `spec.databases`.
+    pub databases: Option<u16>,
+    /// `spec.arbiters.enabled`.
+    pub arbiters: Option<bool>,
+    /// The arbiters' resource requests and limits, if the spec sets them.
+    pub arbiter_resources: Option<[BTreeMap<String, String>; 2]>,
     /// Image reference.
     pub image: String,
     /// The default for the parts of the image that the spec omits.
@@ -236,10 +248,20 @@ pub fn validate_partially(
     defaults: &Defaults,
 ) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let mut faults = Faults::of_rules(object);
+    let cluster = with_defaults(object, defaults, &mut faults);
+    sizes::check_backlog(&cluster, &mut faults);
+    (cluster, faults.0)
+}
+
+fn with_defaults(
+    object: &RedisCluster,
+    defaults: &Defaults,
+    faults: &mut Faults,
+) -> ValidatedCluster {
     let (spec, uid) = (&object.spec, object.metadata.uid.clone().unwrap_or_default());
-    let [requests, limits] = resources("spec.resources", &spec.resources, &mut faults);
+    let [requests, limits] = resources("spec.resources", &spec.resources, faults);
     let open_image = DefaultImage::of(object, defaults);
-    let cluster = ValidatedCluster {
+    ValidatedCluster {
         name: object.metadata.name.clone().unwrap_or_default(),
         namespace: object.metadata.namespace.clone().unwrap_or_default(),
         generation: object.metadata.generation.unwrap_or_default(),
@@ -247,21 +269,26 @@ pub fn validate_partially(
         uid,
         shards: spec.shards,
         replicas_per_shard: u16::from(spec.replicas_per_shard),
+        mode: spec.mode.into(),
+        service_pod: None,
+        databases: spec.databases,
+        arbiters: spec.arbiters.enabled,
+        arbiter_resources: arbiter_resources(spec, faults),
         image: image(&spec.image, &open_image.now),
         open_image,
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.clone(),
-        max_memory_bytes: sizes::max_memory(spec, &limits, &mut faults),
+        max_memory_bytes: sizes::max_memory(spec, &limits, faults),
         requests,
         limits,
         evict_down_to_bytes: quantity::size(annotation(object, ANNOTATION_EVICT).trim()),
-        storage: sizes::storage(spec, &mut faults),
+        storage: sizes::storage(spec, faults),
         persistence: spec.persistence,
         former_mode: None,
-        config: options::check(&spec.config, &mut faults),
+        config: options::check(&spec.config, faults),
         default_password: spec.auth.default_user.secret_ref.clone(),
         is_default_disabled: spec.auth.default_user.disabled,
-        password_sources: passwords::check(&spec.auth, &mut faults),
+        password_sources: passwords::check(&spec.auth, faults),
         users: spec.auth.users.clone(),
         tls: spec.tls.clone(),
         tells_names: spec.networking.tells_names(spec.tls.is_some() && defaults.has_dns),
@@ -272,12 +299,12 @@ pub fn validate_partially(
         ip_families: spec.networking.ip_families.clone(),
         scheduling: spec.scheduling.clone(),
         pod_monitor: spec.monitoring.pod_monitor.clone(),
-        pod_template: pod_template::check(&spec.pod_template, &mut faults),
+        pod_template: pod_template::check(&spec.pod_template, faults),
         user_ids: pod_template::user_ids(object),
-        objects: metadata::check(spec, &mut faults),
+        objects: metadata::check(spec, faults),
         budgets: spec.pod_disruption_budget.enabled,
         update: spec.update.clone(),
-        max_lag_bytes: sizes::max_lag_bytes(&spec.update, &mut faults),
+        max_lag_bytes: sizes::max_lag_bytes(&spec.update, faults),
         restart: annotation(object, ANNOTATION_RESTART),
         approved: approved_revision(object),
         fenced: fenced_pods(object),
@@ -290,16 +317,21 @@ pub fn validate_partially(
         tolerance_percent: spec.rebalance.tolerance_percent,
         rebalance_asked: !annotation(object, ANNOTATION_REBALANCE).is_empty(),
         max_concurrent_migrations: usize::from(spec.rebalance.max_concurrent.max(1)),
-        migration_rate: sizes::migration_rate(spec, &mut faults),
+        migration_rate: sizes::migration_rate(spec, faults),
         node_timeout_ms: spec.failover.node_timeout_ms,
         quorum_loss: spec.failover.quorum_loss,
         data_loss_policy: data_loss_policy(spec),
         deletion_policy: spec.deletion_policy,
         paused: spec.paused,
         hibernate: spec.hibernate,
-    };
-    sizes::check_backlog(&cluster, &mut faults);
-    (cluster, faults.0)
+    }
+}
+
+fn arbiter_resources(
+    spec: &RedisClusterSpec,
+    faults: &mut Faults,
+) -> Option<[BTreeMap<String, String>; 2]> {
+    Some(resources("spec.arbiters.resources", spec.arbiters.resources.as_ref()?, faults))
 }
 
 /// The revision whose switchovers are approved, or `None` if they need no approval.
@@ -321,6 +353,9 @@ fn check_counts(spec: &RedisClusterSpec, faults: &mut Faults) {
     }
     if spec.replicas_per_shard > 5 {
         faults.add("spec.replicasPerShard", "must be from 0 to 5");
+    }
+    if spec.databases.is_some_and(|count| !(1..=STANDALONE_DATABASES_MAX).contains(&count.into())) {
+        faults.add("spec.databases", format!("must be from 1 to {STANDALONE_DATABASES_MAX}"));
     }
 }
 
@@ -399,44 +434,6 @@ fn amounts(
             (resource.clone(), amount)
         })
         .collect()
-}
-
-/// Checks the users. Passwords may come only from Secrets. The nodes validate the other ACL rules.
-fn check_users(users: &[User], faults: &mut Faults) {
-    for (at, user) in users.iter().enumerate() {
-        let path = format!("spec.auth.users[{at}]");
-        let is_name = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-        if user.name.is_empty() || !user.name.chars().all(is_name) {
-            faults.add(
-                format!("{path}.name"),
-                "must contain only letters, digits, dots, dashes and underscores",
-            );
-        } else if user.name == "default" {
-            faults.add(
-                format!("{path}.name"),
-                "must not be default; configure that user in spec.auth.defaultUser",
-            );
-        } else if users.iter().take(at).any(|other| other.name == user.name) {
-            faults.add(format!("{path}.name"), format!("duplicate user name {:?}", user.name));
-        }
-        let is_password = |rule: &str| {
-            rule.starts_with(['>', '<', '#', '!'])
-                || ["nopass", "resetpass", "reset"]
-                    .iter()
-                    .any(|word| rule.eq_ignore_ascii_case(word))
-        };
-        if user.rules.chars().any(char::is_control) {
-            faults.add(format!("{path}.rules"), "must be on one line");
-        } else if let Some(rule) = user.rules.split_whitespace().find(|rule| is_password(rule)) {
-            // The rest of the rule may be a password, so it is not echoed.
-            let rule: String = rule.chars().take(1).collect();
-            let why = format!(
-                "the rule that starts with {rule:?} changes passwords; use passwordSecretRefs \
-                 instead"
-            );
-            faults.add(format!("{path}.rules"), why);
-        }
-    }
 }
 
 impl DefaultImage {

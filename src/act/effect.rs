@@ -10,7 +10,7 @@ use holdfast_wire::slot::SlotSet;
 use crate::api::{Carried, FINALIZER, RedisCluster, RedisClusterStatus, SecretPurpose};
 use crate::plan::{Address, FailoverMode, SetPatch, SlotRepair, Step};
 use crate::report::EventNote;
-use crate::resources::{EXTERNAL_PORT, Kind, Object};
+use crate::resources::{Connection, EXTERNAL_PORT, Kind, Object};
 
 #[doc(hidden)]
 pub use crate::compat::effect::*;
@@ -22,6 +22,8 @@ pub enum Effect {
     Apply(Box<Object>),
     /// Creation of a Secret with a fresh password, if there is none of that name.
     CreateSecret(SecretPurpose),
+    /// Server-side apply of the connection Secret, with the values of its sources.
+    Connection(Box<Connection>),
     /// The owner references of a rendered object.
     Owner {
         /// Its kind.
@@ -147,7 +149,7 @@ impl Effect {
     /// Name for a metric.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Apply(_) => "Apply",
+            Self::Apply(_) | Self::Connection(_) => "Apply",
             Self::CreateSecret(_) => "CreateSecret",
             Self::Owner { .. } => "Owner",
             Self::Label { .. } => "Label",
@@ -176,6 +178,7 @@ impl Effect {
     pub fn in_prose(&self) -> String {
         match self {
             Self::Apply(object) => format!("apply {} {}", object.kind.as_str(), object.name),
+            Self::Connection(secret) => format!("apply Secret {}", secret.object.name),
             Self::CreateSecret(purpose) => format!("create the Secret for {purpose:?}"),
             Self::Owner { kind, name, .. } => format!("set the owner of {} {name}", kind.as_str()),
             Self::Label { pod, role, .. } => format!("label Pod {pod} as {role}"),
@@ -214,6 +217,7 @@ pub fn effects_of(step: &Step, object: &Arc<RedisCluster>) -> Vec<Effect> {
         Step::RemoveFinalizer => vec![finalizers(object, false)],
         Step::Annotate { name, value } => vec![Effect::Annotate(name, value.clone())],
         Step::Apply(object) => vec![Effect::Apply(object.clone())],
+        Step::ApplyConnection(secret) => vec![Effect::Connection(secret.clone())],
         Step::CreateSecret(purpose) => vec![Effect::CreateSecret(*purpose)],
         Step::SetOwner { kind, name, uid, is_owned } => {
             let (name, uid) = (name.clone(), uid.clone());
@@ -258,6 +262,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             let id = node_id.to_string();
             vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
+        Step::SetVoters { on, arbiters } => vec![voters(on, *arbiters)],
         Step::SetConfigEpoch { on, epoch } => set_config_epoch(on, *epoch),
         Step::AddSlots { on, slots, lost } => {
             let add = command_of(on, ["CLUSTER", "ADDSLOTSRANGE"], bounds(slots), []);
@@ -295,6 +300,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         | Step::RemoveFinalizer
         | Step::Annotate { .. }
         | Step::Apply(_)
+        | Step::ApplyConnection(_)
         | Step::CreateSecret(_)
         | Step::SetOwner { .. }
         | Step::DeleteObject { .. }
@@ -309,6 +315,11 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         | Step::GrowVolume { .. }
         | Step::DeleteVolume { .. } => Vec::new(),
     }
+}
+
+fn voters(on: &Address, arbiters: Option<[NodeId; 3]>) -> Effect {
+    let ids = arbiters.map(|ids| ids.map(|id| id.to_string()).to_vec());
+    command_of(on, ["HOLDFAST", "VOTERS"], ids.unwrap_or(vec!["PRIMARIES".to_owned()]), [])
 }
 
 fn set_config_epoch(on: &Address, epoch: u64) -> Vec<Effect> {
@@ -412,6 +423,7 @@ pub(super) fn record(status: &mut RedisClusterStatus, carried: &Carried) {
     status.restart.clone_from(&carried.restart);
     status.formed = carried.formed;
     status.healing_since_ms = carried.healing_since_ms;
+    status.arbiters_by_default = carried.arbiters_by_default;
     status.storage.clone_from(&carried.storage);
 }
 

@@ -19,9 +19,9 @@ use tokio::time::timeout;
 use super::effect::Deleted;
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, SecretPurpose};
-use crate::observe::Observation;
+use crate::observe::{Observation, connection};
 use crate::plan::{MetadataPatch, SetPatch};
-use crate::resources::{Kind, Object, owners, ownership_patch, secret};
+use crate::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::Cacheable;
 use crate::runtime::cache::{Cache, ClusterKey};
@@ -42,6 +42,7 @@ pub(super) async fn perform(
     let what = || effect.in_prose();
     match effect {
         Effect::Apply(object) => apply_rendered(ctx, key, object, &what).await,
+        Effect::Connection(secret) => apply_connection(ctx, key, secret, &what).await,
         Effect::Status(status) => {
             let manifest = serde_json::json!({
                 "apiVersion": RedisCluster::api_version(&()),
@@ -144,6 +145,31 @@ async fn apply_rendered(
         }
         (applied, _) => applied.map(|applied| update_cache(ctx, key, object.kind, applied)),
     }
+}
+
+async fn apply_connection(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    Connection { object, sources }: &Connection,
+    what: &impl Fn() -> String,
+) -> Result<(), ActError> {
+    let api: Api<Secret> = Api::namespaced(ctx.client.clone(), &key.namespace);
+    let mut values = connection::Data::new();
+    for (entry, source) in sources {
+        let secret = within(what, api.get_opt(&source.name)).await?;
+        let value = secret.and_then(|secret| secret.data?.remove(&source.key));
+        values.extend(value.map(|value| ((*entry).to_owned(), value)));
+    }
+    let mut object = object.clone();
+    let entries = object.manifest.as_object_mut().and_then(|all| all.remove("stringData"));
+    let Some(data) = connection::filled(&entries.unwrap_or_default(), values) else {
+        // The next reconcile reads the sources again.
+        ctx.shelves.note_written(key);
+        return Ok(());
+    };
+    // An apply removes entries only from `data`, not from `stringData`.
+    object.manifest["data"] = serde_json::json!(data);
+    apply_rendered(ctx, key, &object, what).await
 }
 
 async fn patch_set(

@@ -4,7 +4,7 @@
 //! in Rust for the embedded API and the operator. As in CEL, a rule that uses `oldSelf` is a
 //! transition rule and applies only to updates.
 
-use super::spec::{PersistenceMode, RedisCluster};
+use super::spec::{Mode, PersistenceMode, RedisCluster};
 
 /// Where in the schema the CEL text stands, that is what `self` is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,6 +239,15 @@ pub const RULES: &[Rule] = &[
                     || old.spec.shards.saturating_sub(new.spec.shards) <= new.spec.scale_in.max_step
             })
         },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.mode) || self.mode != 'Standalone' || self.shards == 1",
+        message: "spec.mode Standalone requires spec.shards to be 1; for more shards, set \
+                  spec.mode to Cluster",
+        field_path: Some(".shards"),
+        path: "spec.shards",
+        holds: |new, _| new.spec.mode != Mode::Standalone || new.spec.shards == 1,
     },
 ];
 

@@ -19,6 +19,7 @@ mod access;
 mod autoscaling;
 mod lost_node;
 mod metadata;
+mod mode;
 mod networking;
 mod operations;
 mod pod_template;
@@ -29,6 +30,7 @@ pub use access::*;
 pub use autoscaling::*;
 pub use lost_node::*;
 pub use metadata::*;
+pub use mode::*;
 pub use networking::*;
 pub use operations::*;
 pub use pod_template::*;
@@ -130,6 +132,20 @@ pub struct RedisClusterSpec {
     #[serde(default = "one")]
     #[schemars(range(min = 0, max = 5))]
     pub replicas_per_shard: u8,
+    /// How the cluster appears to clients. `Cluster` needs a cluster client. `Standalone` is one
+    /// plain Redis server with several databases, and requires `shards: 1`. A change keeps the data
+    /// and restarts no pod, but closes client connections. The change to `Cluster` is held back
+    /// while a database other than 0 has keys. Defaults to `Cluster`.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Number of databases in `Standalone` mode, from 1 to 256. A change triggers a rolling
+    /// restart. Defaults to 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 256))]
+    pub databases: Option<u16>,
+    /// Automatic failover with one or two shards.
+    #[serde(default)]
+    pub arbiters: Arbiters,
     /// Container image of the nodes. A change triggers a rolling restart. Defaults to the
     /// operator's node image (chart value `nodeImage`).
     #[serde(default)]

@@ -50,6 +50,10 @@ pub struct RedisClusterStatus {
     /// restarts no pod for a drain or an edit before this time, so that an upgrade restarts none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healing_since_ms: Option<i64>,
+    /// The default of `spec.arbiters.enabled`. It is false for a cluster that was created before
+    /// arbiters existed, so that an upgrade of the operator adds no pods.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub arbiters_by_default: bool,
     /// The default node image, pinned when the cluster was created or last restarted. It supplies
     /// whatever `spec.image` omits. Upgrading the operator does not change it; `kubectl holdfast
     /// restart` does.
@@ -83,6 +87,10 @@ pub struct RedisClusterStatus {
     /// Connection details for clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
+    /// The Secret with the connection details, in the Service Binding layout. Absent if a Secret
+    /// that the operator did not create has its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub binding: Option<Binding>,
     /// Largest size requested by the cluster's PersistentVolumeClaims. Absent without
     /// `spec.storage`.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -139,6 +147,8 @@ pub struct Carried {
     pub storage: StorageStatus,
     /// See [`RedisClusterStatus::healing_since_ms`]; `None` until it is recorded.
     pub healing_since_ms: Option<i64>,
+    /// See [`RedisClusterStatus::arbiters_by_default`].
+    pub arbiters_by_default: bool,
 }
 
 impl Carried {
@@ -157,6 +167,7 @@ impl Carried {
             formed: status.formed,
             storage: status.storage.clone(),
             healing_since_ms: status.healing_since_ms,
+            arbiters_by_default: status.arbiters_by_default,
         }
     }
 }
@@ -306,6 +317,10 @@ pub struct Endpoints {
     /// Host and TLS port of the client Service. Absent without `spec.tls`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub tls: String,
+    /// Host and port of the Service that serves reads from replicas. Absent unless `spec.mode` is
+    /// `Standalone`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub replicas: String,
     /// Up to three seed addresses for external clients, as `host:port`. Absent without
     /// `spec.networking.external`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -316,6 +331,14 @@ pub struct Endpoints {
     pub password_secret: String,
     /// Key of the password in that Secret.
     pub password_key: String,
+}
+
+/// A reference to the connection Secret.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(default)]
+pub struct Binding {
+    /// Name of the Secret.
+    pub name: String,
 }
 
 /// The certificate that the nodes present, or the first to expire if they differ.

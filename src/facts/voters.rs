@@ -1,8 +1,9 @@
-//! Counts the voters, the primaries that own slots, in each Kubernetes node and zone.
+//! Counts the voters, which are the primaries or the arbiters, in each Kubernetes node and zone.
 
 use std::collections::BTreeMap;
 
-use super::{Observed, PodFact};
+use super::{ObjectFact, Observed, PodFact};
+use crate::resources::Kind;
 
 /// How long every node must have been up before a replica is moved. Drains come in series.
 const SETTLED_MS: u64 = 20_000;
@@ -68,6 +69,16 @@ impl<'a> Voters<'a> {
 }
 
 impl Observed {
+    /// The shards' pods and the arbiters'.
+    pub(crate) fn all_pods(&self) -> impl Iterator<Item = &PodFact> {
+        self.pods.iter().chain(&self.arbiters)
+    }
+
+    /// The arbiters' StatefulSet.
+    pub(crate) fn arbiter_set(&self) -> Option<&ObjectFact> {
+        self.objects.iter().find(|fact| fact.kind == Kind::StatefulSet)
+    }
+
     /// Whether every pod is ready, and none has started or changed its state recently.
     pub(crate) fn is_settled(&self) -> bool {
         self.pods.iter().all(|pod| {

@@ -87,14 +87,20 @@ pub fn usage(api: &Api, kubeconfig: &Path) -> String {
     );
     for cluster in clusters(api) {
         let (namespace, name) = (object::namespace(&cluster), object::name(&cluster));
-        let wish = integer(&cluster, &["spec", "shards"]).unwrap_or(0) + 1;
-        out += &format!("  kubectl scale rediscluster/{name} --replicas={wish} -n {namespace}\n");
+        let shards = integer(&cluster, &["spec", "shards"]).unwrap_or(0) + 1;
+        let is_sharded = text(&cluster, &["spec", "mode"]) != "Standalone";
+        if is_sharded {
+            out += &format!(
+                "  kubectl scale rediscluster/{name} --replicas={shards} -n {namespace}\n"
+            );
+        }
         if let (Some(address), Some(login)) = (address(api, namespace, name), login(api, &cluster))
         {
             let by_tls = cluster.pointer("/spec/tls").is_some_and(|tls| !tls.is_null());
             // The certificate is for names that only Kubernetes resolves.
             let way = if by_tls { "-p 6380 --tls --insecure" } else { "-p 6379" };
-            out += &format!("  redis-cli -c -h {address} {way}{login}\n");
+            let follow = if is_sharded { " -c" } else { "" };
+            out += &format!("  redis-cli{follow} -h {address} {way}{login}\n");
         }
     }
     out + "\nCtrl-C stops everything.\n"

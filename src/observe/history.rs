@@ -69,6 +69,8 @@ pub struct ClusterHistory {
     /// Facts about referenced Secrets, by name. `None` for a missing one.
     references: BTreeMap<String, (Option<SecretFacts>, Instant)>,
     users: Option<(Option<ObjectFact>, Instant)>,
+    /// The connection Secret, if it exists, and when it was read.
+    pub(super) connection: Option<(ObjectFact, Instant)>,
     pub(super) add_ons: AddOns,
     pub(super) obstacles: Obstacles,
     pub(super) placement: PlacementCache,
@@ -134,7 +136,9 @@ impl ClusterHistory {
     pub(super) fn outdate_unwatched(&mut self) {
         self.add_ons.outdate();
         self.secrets.clear();
+        self.references.clear();
         self.users = None;
+        self.connection = None;
     }
 
     pub(super) fn keep_secret(&mut self, purpose: SecretPurpose, secret: Option<Secret>) {
@@ -261,7 +265,8 @@ impl ClusterHistory {
     /// Drops entries that no later reconcile can need.
     fn forget_settled(&mut self, observed: &Observed) {
         let present: BTreeSet<&str> = observed.pods.iter().map(|p| p.uid.as_str()).collect();
-        self.answering.retain(|uid, _| present.contains(uid.as_str()));
+        let is_arbiter = |uid: &str| observed.arbiters.iter().any(|pod| pod.uid == uid);
+        self.answering.retain(|uid, _| present.contains(uid.as_str()) || is_arbiter(uid));
         let answers: Vec<&NodeState> =
             observed.pods.iter().filter_map(|p| p.view.state()).collect();
         let complete = observed.pods.iter().all(|p| p.view.state().is_some());
@@ -283,7 +288,7 @@ impl ClusterHistory {
             self.seen.remove(uid);
         }
         let seen = &self.seen;
-        self.silent_since.retain(|uid, _| seen.contains_key(uid));
+        self.silent_since.retain(|uid, _| seen.contains_key(uid) || is_arbiter(uid));
         self.incarnations.retain(|uid, _| seen.contains_key(uid));
         if present.is_empty() && self.seen.is_empty() {
             self.spent_containers.clear();

@@ -25,7 +25,9 @@ use crate::facts::{
     ContainerFact, EndedContainer, MachineFact, MemoryResources, NodeView, ObjectFact, Observed,
     OomKill, PodFact, StatefulSetFact, VolumeFact,
 };
-use crate::resources::{AGAINST_PRUNING, Kind, claim_name, pod_name};
+use crate::resources::{
+    AGAINST_PRUNING, Kind, arbiter_pod_name, arbiters_name, claim_name, pod_name,
+};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::entry::{Cacheable, is_empty_data};
 use crate::runtime::cache::{Caches, ClusterKey};
@@ -106,12 +108,24 @@ pub(super) fn pods(caches: &Caches, key: &ClusterKey) -> Vec<PodFact> {
     pods
 }
 
+pub(super) fn arbiters(caches: &Caches, key: &ClusterKey) -> Vec<PodFact> {
+    let all = caches.pods.of(key);
+    let others = all.iter().filter(|pod| shard_of(pod.as_ref()).is_none());
+    let mut pods: Vec<_> = others.filter_map(|pod| pod_fact_in(pod, 0)).collect();
+    pods.retain(|pod| pod.name == arbiter_pod_name(&key.name, pod.ordinal));
+    pods
+}
+
 /// Pods that have gone since the last pass, as they were last seen.
 pub(super) fn ended_pods(caches: &Caches, key: &ClusterKey) -> Vec<PodFact> {
     caches.take_ended(key).iter().filter_map(|pod| pod_fact(pod)).collect()
 }
 
 fn pod_fact(pod: &Pod) -> Option<PodFact> {
+    pod_fact_in(pod, shard_of(pod)?)
+}
+
+fn pod_fact_in(pod: &Pod, shard: u16) -> Option<PodFact> {
     let name = pod.name_any();
     let ordinal = name.rsplit('-').next()?.parse().ok()?;
     let status = pod.status.as_ref();
@@ -125,7 +139,7 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
     let grace = pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds);
     let evictable = pod.annotations().get(crate::api::ANNOTATION_EVICTABLE_VOLUMES);
     Some(PodFact {
-        shard: shard_of(pod)?,
+        shard,
         ordinal,
         uid: pod.uid()?,
         ip: status.and_then(|s| s.pod_ip.clone()).unwrap_or_default(),
@@ -257,6 +271,8 @@ pub(super) fn objects(
     facts.extend(own(Kind::Service, caches.services.of(key), cluster));
     facts.extend(own(Kind::NetworkPolicy, caches.network_policies.of(key), cluster));
     facts.extend(own(Kind::PodDisruptionBudget, caches.budgets.of(key), cluster));
+    let arbiters = caches.stateful_sets.get(key, &arbiters_name(&key.name));
+    facts.extend(own(Kind::StatefulSet, arbiters.into_iter().collect(), cluster));
     facts
 }
 
@@ -360,14 +376,14 @@ pub(super) async fn machines(
 /// Before Kubernetes 1.35 a pod has no zone label, so its Kubernetes node is read, once.
 pub(super) async fn learn_zones(
     ctx: &OperatorContext,
-    pods: &[PodFact],
+    observed: &Observed,
     history: &mut ClusterHistory,
 ) {
     if !ctx.node_access {
         return;
     }
-    history.zones.retain(|machine, _| pods.iter().any(|pod| pod.machine == *machine));
-    for pod in pods.iter().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
+    history.zones.retain(|machine, _| observed.all_pods().any(|pod| pod.machine == *machine));
+    for pod in observed.all_pods().filter(|pod| pod.zone.is_empty() && !pod.machine.is_empty()) {
         if !history.zones.contains_key(&pod.machine) {
             let asked = within(BRIEF_DEADLINE, &pod.machine, node_named(ctx, &pod.machine));
             let Ok(node) = asked.await else { return };

@@ -35,11 +35,12 @@ pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
 pub(super) async fn ask_all(
     ctx: &OperatorContext,
     key: &ClusterKey,
-    pods: &mut [PodFact],
+    pods: Vec<&mut PodFact>,
     password: &str,
     history: &mut ClusterHistory,
 ) {
     let asked = pods.iter().map(|pod| {
+        let pod: &PodFact = pod;
         let was_silent = history.is_silent(&pod.uid);
         let late = history.late_answers();
         async move {
@@ -53,7 +54,7 @@ pub(super) async fn ask_all(
         }
     });
     let answers = join_all(asked).await;
-    for (pod, answer) in pods.iter_mut().zip(answers) {
+    for (pod, answer) in pods.into_iter().zip(answers) {
         pod.view = match answer {
             None if pod.ip.is_empty() => NodeView::NotAsked,
             // It has an address but was not queried. It may still be a member.

@@ -76,10 +76,8 @@ pub async fn check_names(
 }
 
 fn is_observed(observed: &Observed, kind: Kind, name: &str) -> bool {
-    match kind {
-        Kind::StatefulSet => observed.stateful_sets.iter().any(|set| set.name == name),
-        _ => observed.objects.iter().any(|fact| fact.kind == kind && fact.name == name),
-    }
+    kind == Kind::StatefulSet && observed.stateful_sets.iter().any(|set| set.name == name)
+        || observed.objects.iter().any(|fact| fact.kind == kind && fact.name == name)
 }
 
 /// Why the name is not free. `secret` is the one that cert-manager would write for a Certificate.

@@ -229,7 +229,10 @@ impl PlacementCache {
         let votes = |pod: &&PodFact| {
             pod.view.state().is_some_and(|s| s.primary_id.is_empty() && !s.slots.is_empty())
         };
-        let pods: Vec<&PodFact> = observed.pods.iter().filter(votes).collect();
+        let mut pods: Vec<&PodFact> = observed.arbiters.iter().collect();
+        if pods.is_empty() {
+            pods.extend(observed.pods.iter().filter(votes));
+        }
         let crowded = |domain| Voters::new(domain, &pods, pods.len()).crowded().next();
         let labels = scheduling.node_selector.iter().map(|(key, value)| format!("{key}={value}"));
         let mut selector: Vec<String> = labels.collect();

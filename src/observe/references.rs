@@ -25,7 +25,7 @@ use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
 
 /// Time after which a Secret is read again.
-const AGE_MAX: Duration = Duration::from_mins(1);
+pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
 
 /// The same for the TLS Secret while pods may be replaced or added: they mount it as it is then.
 const AGE_MAX_BEFORE_NEW_PODS: Duration = Duration::from_secs(1);
@@ -148,7 +148,7 @@ fn is_name(text: &str) -> bool {
 }
 
 /// Strips one trailing line ending, as a node does when it reads a password file.
-fn bare(password: &[u8]) -> &[u8] {
+pub(super) fn bare(password: &[u8]) -> &[u8] {
     let password = password.strip_suffix(b"\n").unwrap_or(password);
     password.strip_suffix(b"\r").unwrap_or(password)
 }
@@ -167,7 +167,7 @@ pub(super) fn digest(exact: &[u8]) -> Option<PasswordDigest> {
     (!bare(exact).is_empty()).then(|| forms.join(" "))
 }
 
-fn sha256(password: &[u8]) -> String {
+pub(super) fn sha256(password: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, password);
     digest.as_ref().iter().fold(String::new(), |mut text, byte| {
         // Writing into a string cannot fail.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_wire::id::ClusterId;
 
+use super::arbiters::Voting;
 use super::step::Step;
 use super::storage::{Change, stateful_sets::former_pods};
 use super::topology::{Member, Topology, shards_to_keep};
@@ -18,6 +19,7 @@ pub(super) struct Context<'a> {
     pub(super) observed: &'a Observed,
     pub(super) cluster_id: ClusterId,
     pub(super) topology: Topology<'a>,
+    pub(super) voting: Voting<'a>,
     /// Shards that are desired or still own slots.
     pub(super) shards: BTreeSet<u16>,
     /// The desired pod revision.
@@ -39,7 +41,18 @@ impl<'a> Context<'a> {
         let zones: BTreeSet<&str> = observed.pods.iter().map(|pod| pod.zone.as_str()).collect();
         let has_zones = zones.len() >= 3 && !zones.contains("");
         let storage = Change::new(cluster, observed);
-        Some(Self { cluster, observed, cluster_id, topology, shards, revision, storage, has_zones })
+        let voting = Voting::new(observed, &topology);
+        Some(Self {
+            cluster,
+            observed,
+            cluster_id,
+            topology,
+            voting,
+            shards,
+            revision,
+            storage,
+            has_zones,
+        })
     }
 
     /// The pod's failure domain: its zone, or its Kubernetes node.
@@ -204,5 +217,7 @@ pub(super) fn decide_identity(cluster: &ValidatedCluster, observed: &Observed) -
         formed: observed.carried.formed,
         storage: Change::new(cluster, observed).status,
         healing_since_ms: Some(observed.created_at_ms),
+        // A cluster whose status was lost may be from before arbiters, or may have them already.
+        arbiters_by_default: observed.stateful_sets.is_empty() || observed.arbiter_set().is_some(),
     })
 }

@@ -6,8 +6,8 @@
 //!    that they consider dead.
 //! 2. No replica has won after one second. The best one is told to start an election
 //!    (`FAILOVER FORCE`).
-//! 3. No majority is left, or there are fewer than three shards. With proof of death, the best
-//!    replica takes over (`FAILOVER TAKEOVER`).
+//! 3. No majority is left, or there are fewer than three shards and no arbiters. With proof of
+//!    death, the best replica takes over (`FAILOVER TAKEOVER`).
 //!
 //! Only one failover command is planned at a time, because each changes the epochs that the next
 //! depends on. `liveness.rs` defines evidence and proof.
@@ -65,13 +65,13 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
             Some(shard) => shard_name(&context.cluster.name, shard),
             None => down.id.to_string(),
         };
-        if is_still_terminating(topology, &down) {
+        if is_still_terminating(context, &down) {
             let message = "the primary's pod was deleted, but the process still serves; waiting \
                            for its switchover";
             plan.wait(WaitingFor::HandOver, &about, message.to_owned());
             continue;
         }
-        declare_dead(topology, &down, plan);
+        declare_dead(context, &down, plan);
         match best_replica(topology, &down) {
             Some(replica) if ordered => {
                 plan.wait(
@@ -89,13 +89,13 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
 
 /// After a force deletion the process runs until the kubelet stops it. Promoting a replica earlier
 /// would lose the writes acknowledged meanwhile. If the process dies, the nodes detect that.
-fn is_still_terminating(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>) -> bool {
+fn is_still_terminating(context: &Context<'_>, down: &FailedPrimary<'_, '_>) -> bool {
     let is_heard = matches!(down.how, FailureKind::Silent(heard) if heard.connected && !heard.fail);
     is_heard
         && down.liveness.evidence.is_some()
         && down.liveness.proof.is_none()
         && down.liveness.for_ms < TERMINATING_MS
-        && has_majority(topology, down)
+        && has_majority(context, down)
 }
 
 fn failed_primaries<'t, 'a>(context: &'t Context<'a>) -> Vec<FailedPrimary<'t, 'a>> {
@@ -135,9 +135,10 @@ fn down_member<'t, 'a>(member: &'t Member<'a>) -> FailedPrimary<'t, 'a> {
 
 /// Notifies every member that has not marked the primary as failed yet. Skipped if it has no
 /// replica: then nothing can replace it, and the notification would change nothing.
-fn declare_dead(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>, plan: &mut Plan) {
+fn declare_dead(context: &Context<'_>, down: &FailedPrimary<'_, '_>, plan: &mut Plan) {
+    let topology = &context.topology;
     let Some(evidence) = &down.liveness.evidence else { return };
-    if down.liveness.proof.is_none() && !has_majority(topology, down) {
+    if down.liveness.proof.is_none() && !has_majority(context, down) {
         return;
     }
     if topology.replicas_of(down.id).next().is_none() {
@@ -194,12 +195,14 @@ fn has_a_copy(member: &Member<'_>, down: &FailedPrimary<'_, '_>) -> bool {
 }
 
 /// Enough voters answer to elect a successor.
-fn has_majority(topology: &Topology<'_>, down: &FailedPrimary<'_, '_>) -> bool {
+fn has_majority(context: &Context<'_>, down: &FailedPrimary<'_, '_>) -> bool {
+    let (topology, voting) = (&context.topology, &context.voting);
     let alive = topology
         .members
         .values()
         .filter(|member| !member.slots.is_empty() && member.is_ready() || member.id == down.id);
-    alive.count() * 2 > topology.voters()
+    voting.has_majority()
+        && (!voting.voters.has_primaries() || alive.count() * 2 > topology.voters())
 }
 
 /// The copy was only read from files, which may be older than the primary's.
@@ -239,7 +242,7 @@ fn order(
         plan.wait(WaitingFor::PodRunning, about, message.to_owned());
         return false;
     }
-    if has_majority(&context.topology, down) {
+    if has_majority(context, down) {
         if !down.is_failed && down.liveness.evidence.is_none() {
             plan.wait(WaitingFor::SilentNode, about, "the primary does not respond".to_owned());
             return false;

@@ -43,7 +43,7 @@ pub(super) fn join(context: &Context<'_>, plan: &mut Plan) {
     }
 }
 
-fn meet(on: &Member<'_>, other: &Member<'_>) -> Step {
+pub(super) fn meet(on: &Member<'_>, other: &Member<'_>) -> Step {
     Step::Meet {
         on: on.address(),
         other: other.address(),

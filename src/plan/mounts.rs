@@ -72,10 +72,12 @@ impl<'a> Files<'a> {
         // A node first reports its configuration's revision a second after it starts.
         let is_starting = state.config_revision.is_empty() && answering_ms < ATTEMPT_MS;
         let list = self.record.as_ref().zip(state.passwords_revision.as_ref());
-        !is_starting && differs(self.config_revision, &state.config_revision)
-            || differs(self.users_revision, &state.users_revision)
+        let has_other_users = differs(self.users_revision, &state.users_revision)
             || list.is_some_and(|(record, loaded)| record.list.revision != *loaded)
-            || differs_if_reported(&self.password, &state.password_digest)
+            || differs_if_reported(&self.password, &state.password_digest);
+        let is_arbiter = state.voting.as_ref().is_some_and(|voting| voting.is_arbiter);
+        !is_starting && differs(self.config_revision, &state.config_revision)
+            || has_other_users && !is_arbiter
             || self.certificate.zip(state.certificate.as_ref()).is_some_and(|(a, b)| a != b)
             || differs_if_reported(self.ca_digest, &state.ca_digest)
     }
@@ -84,7 +86,7 @@ impl<'a> Files<'a> {
 pub(super) fn refresh(context: &Context<'_>, plan: &mut Plan) {
     let files = Files::of(context);
     let version = files.version();
-    for pod in context.observed.pods.iter().filter(|pod| !pod.deleting) {
+    for pod in context.observed.all_pods().filter(|pod| !pod.deleting) {
         let NodeView::Answered { state, for_ms } = &pod.view else { continue };
         // A node that loads its data applies changes afterwards.
         if state.boot == BootState::Loading || !files.differ_from(state, *for_ms) {

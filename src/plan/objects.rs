@@ -15,11 +15,11 @@ use super::replicas::desired_pods;
 use super::step::Step;
 use super::storage::stateful_sets::{as_it_stands, recreate};
 use super::tls::Transition;
-use super::{Context, Plan, deletion};
+use super::{Context, Plan, arbiters, connection, deletion};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
 use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
-    Kind, Object, foundations, is_within, lacks_tls, pod_of_external, stateful_set,
+    Kind, Object, foundations, is_of_a_role, is_within, lacks_tls, pod_of_external, stateful_set,
 };
 use crate::validate::{PasswordSource, ValidatedCluster};
 
@@ -68,9 +68,16 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
     let mut shards: BTreeMap<u16, u16> = context.shards.iter().map(|s| (*s, new_pods)).collect();
     shards.extend(observed.stateful_sets.iter().map(|set| (set.shard, set.replicas)));
     let waits_for_tls = waits_for_certificate(context, plan);
-    let desired =
+    let mut desired =
         tls.objects(context.cluster, |spec| foundations(spec, context.cluster_id, &shards));
-    for object in desired.iter().filter(|object| !waits_for_tls || object.kind != Kind::ConfigMap) {
+    desired.extend(arbiters::objects(context));
+    let is_held = waits_for_tls || tls.holds_templates || passwords::holds_templates(context);
+    let may_apply = |object: &&Object| match object.kind {
+        Kind::ConfigMap => !waits_for_tls,
+        Kind::StatefulSet => !is_held,
+        _ => true,
+    };
+    for object in desired.iter().filter(may_apply) {
         let fact = observed
             .objects
             .iter()
@@ -80,8 +87,8 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
         }
     }
     apply_users(context, plan);
+    connection::apply(context, plan);
     prune(context, &desired, tls, plan);
-    let is_held = waits_for_tls || tls.holds_templates || passwords::holds_templates(context);
     for shard in context.shards.iter().filter(|_| !is_held) {
         apply_stateful_set(context, *shard, plan);
     }
@@ -149,7 +156,12 @@ fn waits_for_certificate(context: &Context<'_>, plan: &mut Plan) -> bool {
 }
 
 fn differs(object: &Object, fact: &ObjectFact) -> bool {
-    fact.applied_hash != object.hash || !is_within(&object.manifest, &fact.live)
+    let is_intact = match object.kind {
+        // The cache keeps only a part of the template.
+        Kind::StatefulSet => object.manifest["spec"]["replicas"] == fact.live["spec"]["replicas"],
+        _ => is_within(&object.manifest, &fact.live),
+    };
+    fact.applied_hash != object.hash || !is_intact
 }
 
 /// Deletes the budgets and external Services of removed shards, and other undesired objects.
@@ -159,6 +171,9 @@ fn prune(context: &Context<'_>, desired: &[Object], tls: &Transition, plan: &mut
             desired.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget | Kind::NetworkPolicy | Kind::PodMonitor => true,
+            // The arbiters'. Those of the shards are not among the objects.
+            Kind::StatefulSet => true,
+            Kind::Service if is_of_a_role(&context.cluster.name, &fact.name) => true,
             // cert-manager can be set to delete the Secret with it.
             Kind::Certificate => !tls.holds_templates,
             // A primary's pod may keep running for a while although it is to be removed.

@@ -193,7 +193,7 @@ pub(super) fn what_cannot_be_mounted(context: &Context<'_>) -> Option<String> {
     }
 }
 
-fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
+pub(super) fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
     let topology = &context.topology;
     if !topology.is_covered() {
         return Some("the update waits until every slot is served".to_owned());

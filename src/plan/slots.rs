@@ -45,6 +45,11 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
         return explain_missing_leaders(context, plan);
     }
     let is_draining = holders.iter().any(|holder| !holder.stays && holder.count > 0);
+    if is_draining && super::arbiters::are_awaited(context) {
+        let message = "the scale-in waits until the arbiters vote; to go on without them, set \
+                       spec.arbiters.enabled to false";
+        return plan.wait(WaitingFor::Arbiters, &context.cluster.name, message.to_owned());
+    }
     if is_draining && !has_room(context) {
         plan.wait(
             WaitingFor::NoRoom,

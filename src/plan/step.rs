@@ -2,6 +2,8 @@
 //!
 //! A step names the node ids, slots, epochs and uids that it was planned for, and is idempotent.
 
+mod display;
+
 use std::fmt;
 
 use holdfast_wire::id::NodeId;
@@ -9,7 +11,7 @@ use holdfast_wire::slot::SlotSet;
 use serde::Serialize;
 
 use crate::api::{Carried, SecretPurpose};
-use crate::resources::Object;
+use crate::resources::{Connection, Object};
 
 /// A node's address, and the node ID expected there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -146,6 +148,8 @@ pub enum Step {
     },
     /// Server-side apply of this object.
     Apply(Box<Object>),
+    /// Server-side apply of the connection Secret.
+    ApplyConnection(Box<Connection>),
     /// Create a Secret with a fresh random password, if there is none of that name.
     CreateSecret(SecretPurpose),
     /// Add or remove the owner reference of a rendered object.
@@ -283,6 +287,13 @@ pub enum Step {
         /// The slots.
         slots: SlotSet,
     },
+    /// `HOLDFAST VOTERS`. The nodes complete the change by themselves.
+    SetVoters {
+        /// The node that gets the command.
+        on: Address,
+        /// The arbiters, or `None` for the primaries.
+        arbiters: Option<[NodeId; 3]>,
+    },
     /// `CLUSTER SET-CONFIG-EPOCH`, on a node that has no peers yet.
     SetConfigEpoch {
         /// The node that gets the command.
@@ -374,118 +385,4 @@ pub(crate) fn slots_text(slots: &SlotSet) -> String {
         )
         .collect();
     texts.join(",")
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Record(carried) => write!(
-                f,
-                "record cluster id {}, templates {}, image {}, formed {}",
-                carried.cluster_id.as_deref().unwrap_or("-"),
-                carried.template_version.unwrap_or_default(),
-                carried.node_image.as_deref().unwrap_or("-"),
-                carried.formed
-            ),
-            Self::AddFinalizer => f.write_str("add finalizer"),
-            Self::Annotate { name, value: None } => write!(f, "remove annotation {name}"),
-            Self::Annotate { name, value: Some(value) } => {
-                write!(f, "set annotation {name} to {value}")
-            }
-            Self::RemoveFinalizer => f.write_str("remove finalizer"),
-            Self::Apply(object) => write!(f, "apply {} {}", object.kind.as_str(), object.name),
-            Self::CreateSecret(purpose) => write!(f, "create secret for {purpose:?}"),
-            Self::SetOwner { kind, name, is_owned, .. } => {
-                write!(f, "{} {} {name}", if *is_owned { "own" } else { "disown" }, kind.as_str())
-            }
-            Self::DeleteObject { kind, name, .. } => {
-                write!(f, "delete {} {name}", kind.as_str())
-            }
-            Self::DeletePod { name, why, .. } => write!(f, "delete pod {name}: {why}"),
-            Self::RefreshMounts { pod, .. } => write!(f, "refresh the files of pod {pod}"),
-            Self::ForceDeletePod { name, why, .. } => write!(f, "force-delete pod {name}: {why}"),
-            Self::LabelRole { pod, role, .. } => write!(f, "label pod {pod} as {role}"),
-            Self::PatchMetadata(patch) => patch.fmt(f),
-            Self::DeleteStatefulSet { name, .. } => write!(f, "delete StatefulSet {name}"),
-            Self::OrphanPods { name, .. } => write!(f, "recreate StatefulSet {name}"),
-            Self::PatchStatefulSet(patch) => patch.fmt(f),
-            Self::GrowVolume { name, size, .. } => write!(f, "grow volume {name} to {size}"),
-            Self::DeleteVolume { name, .. } => write!(f, "delete volume {name}"),
-            _ => self.fmt_on_node(f),
-        }
-    }
-}
-
-impl Step {
-    fn fmt_on_node(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Adopt { on, former } => {
-                write!(f, "adopt the volume of former cluster {former} on {on}")
-            }
-            Self::Meet { on, other, .. } => write!(f, "make {on} meet {other} at {}", other.ip),
-            Self::Forget { on, node_id } => write!(f, "make {on} forget {node_id}"),
-            Self::GiveUp { on, node_id, proof } => {
-                write!(f, "make {on} forget {node_id} and free its slots, because {proof}")
-            }
-            Self::FreeSlots { on, node_id, slots } => {
-                write!(f, "make {on} free slots {} of {node_id}", slots_text(slots))
-            }
-            Self::SetConfigEpoch { on, epoch } => {
-                write!(f, "set config epoch {epoch} on {on}")
-            }
-            Self::AddSlots { on, slots, lost } => {
-                let how = if *lost { " empty" } else { "" };
-                write!(f, "assign slots {}{how} to {on}", slots_text(slots))
-            }
-            Self::Replicate { on, primary_id } => write!(f, "make {on} replicate {primary_id}"),
-            Self::Failover { on, primary_id, mode, proof } => {
-                write!(f, "promote {on} to replace {primary_id}, {mode:?}")?;
-                proof.as_ref().map_or(Ok(()), |proof| write!(f, ", because {proof}"))
-            }
-            Self::DeclareDead { on, node_id, boot_id, config_epoch, evidence } => {
-                let pods: Vec<&str> = on.iter().map(|address| address.pod.as_str()).collect();
-                let pods = pods.join(", ");
-                write!(
-                    f,
-                    "notify {pods} that {node_id} is dead (boot {boot_id}, epoch {config_epoch}): \
-                     {evidence}"
-                )
-            }
-            Self::TellExternal { on, address } => match address.as_str() {
-                "" => write!(f, "clear the external address of {on}"),
-                address => write!(f, "set the external address of {on} to {address}"),
-            },
-            Self::MigrateSlots { source, target, slots } => {
-                write!(f, "migrate from {source} to {target} slots {}", slots_text(slots))
-            }
-            Self::RepairSlots { on, slots, action } => {
-                write!(f, "make {on} {action} slots {}", slots_text(slots))
-            }
-            Self::CancelMigrations { source } => write!(f, "cancel the migrations from {source}"),
-            _ => Ok(()),
-        }
-    }
-}
-
-impl fmt::Display for Proof {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ContainerEnded { container_id } => {
-                write!(f, "container {container_id} has exited")
-            }
-            Self::MachineGone { machine } => write!(f, "Kubernetes node {machine} is gone"),
-            Self::MachineOutOfService { machine } => {
-                write!(f, "Kubernetes node {machine} is out of service")
-            }
-            Self::NewerBoot { boot_id } => write!(f, "the node restarted with boot ID {boot_id}"),
-            Self::Lame => f.write_str("the node restarted without its data"),
-            Self::Replaced { pod } => write!(f, "{pod} now runs a different node"),
-        }
-    }
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.pod, self.node_id)
-    }
 }

@@ -18,7 +18,7 @@ use holdfast_wire::tls_stage::TlsStage;
 use super::{Context, Plan, WaitingFor};
 use crate::api::{ClientAuth, Tls};
 use crate::facts::{CertificateFact, Observed, PodFact};
-use crate::resources::{CLIENT_PORT, Kind, Object, TLS_PORT};
+use crate::resources::{CLIENT_PORT, Kind, Object, TLS_PORT, directive_in};
 use crate::validate::ValidatedCluster;
 
 /// What a transition asks of the other parts of the plan.
@@ -134,10 +134,9 @@ fn current_stage(observed: &Observed, target: TlsStage) -> TlsStage {
 }
 
 /// The value of a directive in the cluster's ConfigMap.
-fn directive<'a>(observed: &'a Observed, name: &str) -> Option<&'a str> {
+pub(super) fn directive<'a>(observed: &'a Observed, name: &str) -> Option<&'a str> {
     let config_map = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)?;
-    let mut lines = config_map.live["data"]["holdfast.conf"].as_str()?.lines();
-    lines.find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(' ')?.trim_matches('"')))
+    directive_in(&config_map.live, name)
 }
 
 /// False for a pod without a process, whose next one will read the current ConfigMap.
@@ -146,7 +145,7 @@ fn may_run(pod: &PodFact) -> bool {
 }
 
 fn first_pod(observed: &Observed, test: impl Fn(&NodeState) -> bool) -> Option<&PodFact> {
-    observed.pods.iter().find(|pod| pod.view.state().is_some_and(&test))
+    observed.all_pods().find(|pod| pod.view.state().is_some_and(&test))
 }
 
 fn first_behind(observed: &Observed, target: TlsStage) -> Option<&PodFact> {
@@ -176,10 +175,12 @@ fn what_delays_turning_on(context: &Context<'_>, current: TlsStage) -> Option<St
     }
     let templates = observed.stateful_sets.iter().map(|set| &set.revision);
     let mut revisions = templates.chain(observed.pods.iter().map(|pod| &pod.revision));
-    if current == TlsStage::Plaintext && revisions.any(|revision| *revision != context.revision) {
+    let is_rolling = revisions.any(|revision| *revision != context.revision);
+    if current == TlsStage::Plaintext && (is_rolling || !super::arbiters::are_current(context)) {
         return Some("waiting until the rolling update gives every pod the certificate".to_owned());
     }
-    if !context.every_pod_answers() {
+    let is_silent = |pod: &PodFact| may_run(pod) && pod.view.state().is_none();
+    if !context.every_pod_answers() || observed.arbiters.iter().any(is_silent) {
         return Some("waiting until every node responds".to_owned());
     }
     if let Some(pod) = first_pod(observed, |state| state.tls_stage != Some(current)) {
@@ -202,7 +203,7 @@ fn what_delays_turning_off(observed: &Observed, current: TlsStage) -> Option<Str
         let is_ahead = current == TlsStage::AcceptsTls && stage == Some(Some(TlsStage::Plaintext));
         !may_run(pod) || stage == Some(Some(current)) || is_ahead
     };
-    observed.pods.iter().find(|pod| !is_ready(pod)).map(|pod| has_not_reached(pod, current))
+    observed.all_pods().find(|pod| !is_ready(pod)).map(|pod| has_not_reached(pod, current))
 }
 
 fn has_not_reached(pod: &PodFact, stage: TlsStage) -> String {

@@ -218,7 +218,7 @@ fn parse_id(text: &str) -> Option<NodeId> {
     text.parse().ok()
 }
 
-fn member(pod: &PodFact) -> Option<Member<'_>> {
+pub(super) fn member(pod: &PodFact) -> Option<Member<'_>> {
     let crate::facts::NodeView::Answered { state, for_ms } = &pod.view else { return None };
     let id = parse_id(&state.node_id)?;
     let peers = state.peers.iter().filter_map(|peer| Some((parse_id(&peer.node_id)?, peer)));

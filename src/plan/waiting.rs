@@ -90,6 +90,12 @@ pub enum WaitingFor {
     NodeTooOld,
     /// User action, because stopping a pod would lose its keys or delete its volume.
     UnsafeStop,
+    /// Arbiters that are being added, replaced or removed.
+    Arbiters,
+    /// A stage of the change of `spec.mode`.
+    ModeChange,
+    /// User action, because cluster mode could not serve the keys in other databases.
+    DatabasesInUse,
 }
 
 /// One thing that is waited for.

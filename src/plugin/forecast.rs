@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use holdfast_wire::voters::ARBITERS;
 use kube::ResourceExt;
 use serde::Serialize;
 
@@ -114,6 +115,7 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
     }
     let pods = |(shards, replicas): (u16, u8)| u32::from(shards) * (u32::from(replicas) + 1);
     let now = (cluster.spec.shards, cluster.spec.replicas_per_shard);
+    let voters = [&cluster.spec, spec].map(|spec| arbiters(cluster, spec));
     let is_replaced =
         revision_of(cluster) != revision_of(&next) || replaces_volumes(&cluster.spec, spec);
     let at_once = sources.min(u64::from(spec.rebalance.max_concurrent)).max(1);
@@ -127,14 +129,21 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
         cluster: cluster.name_any(),
         shards: [now.0, then.0],
         replicas_per_shard: [now.1, then.1],
-        pods_to_add: pods(then).saturating_sub(pods(now)),
-        pods_to_remove: pods(now).saturating_sub(pods(then)),
+        pods_to_add: pods(then).saturating_sub(pods(now)) + voters[1].saturating_sub(voters[0]),
+        pods_to_remove: pods(now).saturating_sub(pods(then)) + voters[0].saturating_sub(voters[1]),
         pods_to_replace,
         slots_to_move,
         bytes_to_move,
         seconds: bytes_to_move.div_ceil(bytes_a_second(spec) * at_once) + turns * seconds_a_pod,
         notes: [refusals(cluster, &next), notes(cluster, spec)].concat(),
     }
+}
+
+/// The number of arbiters that the cluster has with this spec.
+fn arbiters(cluster: &RedisCluster, spec: &RedisClusterSpec) -> u32 {
+    let by_default = cluster.status.as_ref().is_some_and(|status| status.arbiters_by_default);
+    let are_of_use = spec.shards < 3 && spec.replicas_per_shard > 0;
+    if are_of_use && spec.arbiters.enabled.unwrap_or(by_default) { ARBITERS as u32 } else { 0 }
 }
 
 fn replaces_volumes(now: &RedisClusterSpec, next: &RedisClusterSpec) -> bool {
@@ -238,10 +247,14 @@ fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
     if next.rebalance.policy == RebalancePolicy::Memory {
         notes.push("the estimate assumes that the slots of a shard are of equal size".to_owned());
     }
-    if shards < 3 {
+    if shards < 3 && arbiters(cluster, next) == 0 {
         notes.push(
-            "elections need at least 3 shards, so failover will depend on the operator".to_owned(),
+            "elections need at least 3 shards or arbiters, so failover will depend on the operator"
+                .to_owned(),
         );
+    }
+    if next.mode != spec.mode {
+        notes.push("the change of spec.mode will close all client connections".to_owned());
     }
     if replicas == 0 && replaces_volumes(spec, next) {
         notes.push("the new volumes will be blocked until every shard has a replica".to_owned());

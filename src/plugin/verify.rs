@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::connection::{self, Connection, Connector};
 use super::table::{Tone, cell, plain, table};
 use super::{PluginError, Session, control_port};
-use crate::api::RedisCluster;
+use crate::api::{LABEL_SHARD, RedisCluster};
 
 /// The timeout for one node, including the connection setup.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -150,7 +150,9 @@ pub(super) async fn of_cluster(
         query_view(&pod.name_any(), &route.address, &connector).await
     };
     let mut views = Vec::new();
-    for pod in session.pods(&name).await? {
+    // Arbiters are not in the nodes' views. The QuorumSize condition reports on them.
+    let pods = session.pods(&name).await?.into_iter();
+    for pod in pods.filter(|pod| pod.labels().contains_key(LABEL_SHARD)) {
         let view = view_of(&pod).await;
         views.push(view.map_or_else(|why| View::missing(&pod.name_any(), why), |(view, _)| view));
     }

@@ -47,7 +47,7 @@ impl<'f, 'a> Facts<'f, 'a> {
         let aside = [WaitingFor::ExternalAddress, WaitingFor::MountedFiles];
         let matters = |waiting: &&Waiting| !aside.contains(&waiting.reason);
         let is_pending = |step: &&Step| match step {
-            Step::RefreshMounts { .. } => false,
+            Step::RefreshMounts { .. } | Step::ApplyConnection(_) => false,
             Step::Apply(object) => object.kind != Kind::Secret,
             _ => true,
         };
@@ -273,17 +273,6 @@ impl<'f, 'a> Facts<'f, 'a> {
         no("NoRisk", "no risk of data loss was detected")
     }
 
-    fn quorum_size(&self) -> Judgement {
-        if self.cluster.shards < 3 {
-            no(
-                "FewerThanThreeShards",
-                "elections need at least 3 shards, so failover depends on the operator",
-            )
-        } else {
-            yes("ThreeShardsOrMore", "there are enough shards for the nodes to hold elections")
-        }
-    }
-
     fn paused(&self) -> Judgement {
         if self.cluster.paused {
             yes(
@@ -388,6 +377,7 @@ pub(super) const NEEDS_A_PERSON: &[WaitingFor] = &[
     WaitingFor::NameConflict,
     WaitingFor::NodeTooOld,
     WaitingFor::UnsafeStop,
+    WaitingFor::DatabasesInUse,
 ];
 
 pub(super) type Judgement = (bool, &'static str, String);

@@ -111,6 +111,10 @@ fn of_step(step: &Step) -> Option<EventNote> {
         Step::DeleteVolume { name, .. } => {
             note(false, "VolumeDeleted", format!("deleted PersistentVolumeClaim {name}"))
         }
+        Step::SetVoters { arbiters, .. } => {
+            let voters = if arbiters.is_some() { "three arbiters" } else { "the primaries" };
+            note(false, "VotersChanging", format!("making {voters} the voters"))
+        }
         Step::Forget { node_id, .. } => note(
             false,
             "NodeForgotten",

@@ -80,7 +80,8 @@ impl Facts<'_, '_> {
             || self
                 .waiting(&[WaitingFor::Update, WaitingFor::NoReplica, WaitingFor::Approval])
                 .is_some();
-        let is_updating = is_updating || self.waiting(&[WaitingFor::TlsTransition]).is_some();
+        let is_updating = is_updating
+            || self.waiting(&[WaitingFor::TlsTransition, WaitingFor::ModeChange]).is_some();
         Some(if !self.formed {
             "Create"
         } else if is_failing {

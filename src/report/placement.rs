@@ -1,9 +1,13 @@
-//! The conditions about where pods run: MajorityAtRisk and PodsStranded.
+//! The conditions about the voters and where pods run: QuorumSize, MajorityAtRisk, PodsStranded.
+
+use holdfast_wire::voters::ARBITERS;
 
 use super::conditions::{Facts, Judgement, no};
 use super::events::{EventNote, note};
 use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
+use crate::facts::{Domain, PodFact, Voters};
+use crate::plan::arbiters::{Voting, are_enabled};
 use crate::plan::{Distribution, WaitingFor};
 
 /// The waits for a pod whose Kubernetes node is lost.
@@ -13,7 +17,48 @@ pub(super) const STRANDED: &[WaitingFor] = &[WaitingFor::LostNodeBlocked, Waitin
 const PODS_NAMED_MAX: usize = 4;
 
 impl Facts<'_, '_> {
+    pub(super) fn quorum_size(&self) -> Judgement {
+        let voting = Voting::new(self.observed, self.topology);
+        if voting.is_complete() {
+            return (true, "ArbitersVote", "three arbiters hold the elections".to_owned());
+        }
+        if self.cluster.shards >= 3 {
+            let message = "there are enough shards for the nodes to hold elections";
+            return (true, "ThreeShardsOrMore", message.to_owned());
+        }
+        let pending = self.waiting(&[WaitingFor::Arbiters]);
+        match pending.filter(|_| are_enabled(self.cluster, self.observed)) {
+            Some(waiting) => (false, "ArbitersPending", waiting.message.clone()),
+            None => no(
+                "FewerThanThreeShards",
+                "elections need at least 3 shards, or replicas and spec.arbiters.enabled, so \
+                 failover depends on the operator",
+            ),
+        }
+    }
+
+    /// MajorityAtRisk while arbiters vote.
+    fn arbiters_at_risk(&self) -> Judgement {
+        let pods: Vec<&PodFact> = self.observed.arbiters.iter().collect();
+        let levels = [(Domain::Node, "NodeHoldsMajority"), (Domain::Zone, "ZoneHoldsMajority")];
+        for (domain, reason) in levels {
+            let voters = Voters::new(domain, &pods, ARBITERS);
+            let Some(name) = voters.crowded().next() else { continue };
+            let kind = domain.select("Kubernetes node", "zone");
+            let message = format!(
+                "{kind} {name} runs {} of the 3 arbiters, so losing it loses the majority and \
+                 stops writes. Add a {kind} that has none, then delete one of these pods",
+                voters.count(name)
+            );
+            return (true, reason, message);
+        }
+        no("ArbitersSpread", "no Kubernetes node or zone is known to run two arbiters")
+    }
+
     pub(super) fn majority_at_risk(&self) -> Judgement {
+        if !Voting::new(self.observed, self.topology).voters.has_primaries() {
+            return self.arbiters_at_risk();
+        }
         let distribution = Distribution::new(self.cluster, self.observed, self.topology);
         if distribution.nodes.total < 3 {
             return no(

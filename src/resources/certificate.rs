@@ -2,20 +2,20 @@
 
 use serde_json::json;
 
-use super::{Kind, Object, common_labels, metadata, nodes_name};
+use super::{Kind, Object, common_labels, metadata, nodes_name, service};
 use crate::validate::ValidatedCluster;
 
 /// `None` where no issuer is named.
 pub(super) fn certificate(cluster: &ValidatedCluster) -> Option<Object> {
     let tls = cluster.tls.as_ref()?;
-    let ValidatedCluster { name: service, namespace, cluster_domain, .. } = cluster;
-    let name = nodes_name(service);
-    let mut names = vec![
-        format!("*.{name}.{namespace}.svc.{cluster_domain}"),
-        format!("{service}.{namespace}.svc.{cluster_domain}"),
-        format!("{service}.{namespace}.svc"),
-        service.clone(),
-    ];
+    let ValidatedCluster { namespace, cluster_domain, .. } = cluster;
+    let name = nodes_name(&cluster.name);
+    let mut names = vec![format!("*.{name}.{namespace}.svc.{cluster_domain}")];
+    let by_role = service::by_role(cluster).into_iter().map(|service| service.name);
+    for service in [cluster.name.clone()].into_iter().chain(by_role) {
+        names.push(format!("{service}.{namespace}.svc.{cluster_domain}"));
+        names.extend([format!("{service}.{namespace}.svc"), service]);
+    }
     names.extend(cluster.external.domain.iter().map(|domain| format!("*.{domain}")));
     for name in &tls.dns_names {
         if !names.contains(name) {
@@ -25,7 +25,7 @@ pub(super) fn certificate(cluster: &ValidatedCluster) -> Option<Object> {
     let mut manifest = json!({
         "metadata": metadata(cluster, &name, &common_labels(cluster)),
         "spec": {
-            "secretName": tls.secret(service),
+            "secretName": tls.secret(&cluster.name),
             "issuerRef": tls.issuer_ref.as_ref()?,
             "usages": ["digital signature", "key encipherment", "server auth", "client auth"],
             "dnsNames": names,

@@ -7,13 +7,13 @@ use std::fmt::Write as _;
 
 use holdfast_wire::id::ClusterId;
 use holdfast_wire::resp::request::push_quoted;
-use holdfast_wire::state::revision_of;
+use holdfast_wire::state::{ClientMode, revision_of};
 use serde_json::{Value, json};
 
 use super::object::hash;
 use super::{
-    ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, TLS_PORT, common_labels,
-    metadata,
+    ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, READ_PORT, TLS_PORT,
+    TLS_READ_PORT, common_labels, metadata,
 };
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
 use crate::validate::ValidatedCluster;
@@ -48,12 +48,12 @@ pub fn configuration(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Strin
 
 /// The bytes of `maxmemory` in an object, if it is a cluster's ConfigMap and has them.
 pub fn max_memory_in(live: &Value) -> Option<u64> {
-    bytes_in(live, "maxmemory ")
+    bytes_in(live, "maxmemory")
 }
 
 /// The same for `repl-backlog-size`.
 pub(crate) fn backlog_in(live: &Value) -> Option<u64> {
-    bytes_in(live, "repl-backlog-size ")
+    bytes_in(live, "repl-backlog-size")
 }
 
 /// The revision that nodes report once they have applied this ConfigMap.
@@ -61,9 +61,14 @@ pub(crate) fn revision_in(live: &Value) -> &str {
     revision_of(live["data"][KEY].as_str().unwrap_or_default())
 }
 
-fn bytes_in(live: &Value, prefix: &str) -> Option<u64> {
+fn bytes_in(live: &Value, name: &str) -> Option<u64> {
+    quantity::size(directive_in(live, name)?)
+}
+
+/// The value of a directive in an object, if it is a cluster's ConfigMap and has one.
+pub(crate) fn directive_in<'a>(live: &'a Value, name: &str) -> Option<&'a str> {
     let mut lines = live["data"][KEY].as_str()?.lines();
-    lines.find_map(|line| quantity::size(line.strip_prefix(prefix)?.trim_matches('"')))
+    lines.find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(' ')?.trim_matches('"')))
 }
 
 /// True when an object is a cluster's ConfigMap, and has no port for TLS.
@@ -93,6 +98,11 @@ fn in_use(cluster: &ValidatedCluster) -> String {
     }
     if let Some(seconds) = cluster.password_sources.grace_seconds {
         line("password-file-grace", &seconds.to_string());
+    }
+    if cluster.mode != ClientMode::Cluster {
+        line("holdfast-mode", cluster.mode.as_str());
+        line("read-port", &READ_PORT.to_string());
+        line("tls-read-port", &TLS_READ_PORT.to_string());
     }
     // A shard that is down makes only its own slots unavailable.
     line("cluster-require-full-coverage", "no");
@@ -155,6 +165,9 @@ pub(super) fn at_start(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Str
     line("log-format", "json");
     line("cluster-enabled", "yes");
     line("cluster-config-file", "nodes.conf");
+    if let Some(count) = cluster.databases {
+        line("databases", &count.to_string());
+    }
     // The operator decides which pod is a replica of whom.
     line("cluster-allow-replica-migration", "no");
     line("holdfast-cluster-id", &cluster_id.to_string());

@@ -15,7 +15,7 @@ use crate::api::ExternalKind;
 use crate::validate::ValidatedCluster;
 
 /// The label that Kubernetes puts on a StatefulSet's pods.
-const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 /// Name of a pod's Service.
 pub fn service_name(pod: &str) -> String {

@@ -13,13 +13,14 @@
 //!
 //! Egress is not restricted: nodes resolve names, and may replicate a primary elsewhere.
 
+use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
 
 use super::{
     ADMIN_PORT, BUS_PORT, CONTROL_PORT, EXTERNAL_PORT, Kind, Object, client_ports, common_labels,
-    metadata, selector_labels,
+    metadata, read_port, selector_labels,
 };
-use crate::api::ExternalKind;
+use crate::api::{ExternalKind, LABEL_CLUSTER};
 use crate::validate::ValidatedCluster;
 
 /// The inbound ports of Linkerd's proxy and of Istio's ambient mode.
@@ -31,20 +32,12 @@ pub(super) fn network_policy(cluster: &ValidatedCluster) -> Option<Object> {
     let own_pods = json!({"podSelector": {"matchLabels": selector_labels(cluster)}});
     let mut for_clients: Vec<u16> =
         client_ports(cluster).into_iter().map(|(_, port)| port).collect();
+    if cluster.mode != ClientMode::Cluster {
+        for_clients.extend(client_ports(cluster).into_iter().map(|(_, port)| read_port(port)));
+    }
     for_clients.extend(TUNNEL_PORTS);
     let between_nodes: Vec<u16> = for_clients.iter().copied().chain([BUS_PORT]).collect();
     for_clients.extend((cluster.external.kind != ExternalKind::None).then_some(EXTERNAL_PORT));
-    let operator = cluster.operator_namespace.as_ref().map(|namespace| {
-        json!({
-            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
-            // Applications share its namespace by default. Its other labels depend on the release.
-            "podSelector": {"matchLabels": {"app.kubernetes.io/component": "operator"}},
-        })
-    });
-    let control = match operator {
-        Some(peer) => rule(&[&[CONTROL_PORT], &TUNNEL_PORTS[..]].concat(), &json!([peer])),
-        None => rule(&[CONTROL_PORT], &json!([])),
-    };
     let name = format!("{}-nodes", cluster.name);
     let manifest = json!({
         "metadata": metadata(cluster, &name, &common_labels(cluster)),
@@ -54,12 +47,47 @@ pub(super) fn network_policy(cluster: &ValidatedCluster) -> Option<Object> {
             "ingress": [
                 rule(&for_clients, &json!(clients)),
                 rule(&between_nodes, &json!([own_pods])),
-                control,
+                control(cluster),
                 rule(&[ADMIN_PORT], &json!([])),
             ],
         },
     });
     Some(Object::new(Kind::NetworkPolicy, name, manifest))
+}
+
+/// Protects the arbiters, and lets them reach the bus of the nodes. Policies add up, so the nodes'
+/// own policy stays as it is.
+pub(super) fn of_arbiters(cluster: &ValidatedCluster, name: String) -> Option<Object> {
+    cluster.clients.as_ref()?;
+    let names = ["holdfast", super::arbiters::APP_NAME];
+    let members = json!({
+        "matchLabels": {LABEL_CLUSTER: cluster.name},
+        "matchExpressions": [{"key": "app.kubernetes.io/name", "operator": "In", "values": names}],
+    });
+    let bus = rule(&[&[BUS_PORT], &TUNNEL_PORTS[..]].concat(), &json!([{"podSelector": members}]));
+    let manifest = json!({
+        "metadata": metadata(cluster, &name, &common_labels(cluster)),
+        "spec": {
+            "podSelector": members,
+            "policyTypes": ["Ingress"],
+            "ingress": [bus, control(cluster), rule(&[ADMIN_PORT], &json!([]))],
+        },
+    });
+    Some(Object::new(Kind::NetworkPolicy, name, manifest))
+}
+
+fn control(cluster: &ValidatedCluster) -> Value {
+    let operator = cluster.operator_namespace.as_ref().map(|namespace| {
+        json!({
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+            // Applications share its namespace by default. Its other labels depend on the release.
+            "podSelector": {"matchLabels": {"app.kubernetes.io/component": "operator"}},
+        })
+    });
+    match operator {
+        Some(peer) => rule(&[&[CONTROL_PORT], &TUNNEL_PORTS[..]].concat(), &json!([peer])),
+        None => rule(&[CONTROL_PORT], &json!([])),
+    }
 }
 
 /// An ingress rule for these ports and peers. No peers means any source.

@@ -56,7 +56,7 @@ pub(super) fn template(cluster: &ValidatedCluster, cluster_id: ClusterId, shard:
 
 /// The pod's annotations. The bus and the control port bypass service meshes, because a proxy
 /// accepts connections on behalf of a dead node and so hides its failure.
-fn annotations(cluster: &ValidatedCluster) -> BTreeMap<&str, String> {
+pub(super) fn annotations(cluster: &ValidatedCluster) -> BTreeMap<&str, String> {
     let (inbound, outbound) = (format!("{BUS_PORT},{CONTROL_PORT}"), BUS_PORT.to_string());
     let mut all = BTreeMap::from([
         ("traffic.sidecar.istio.io/excludeInboundPorts", inbound.clone()),
@@ -72,7 +72,7 @@ fn annotations(cluster: &ValidatedCluster) -> BTreeMap<&str, String> {
     all
 }
 
-fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
+pub(super) fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
     let pull_secrets: Vec<Value> =
         cluster.pull_secrets.iter().map(|name| json!({"name": name})).collect();
     let mut spec = json!({
@@ -99,7 +99,10 @@ fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
         fields.insert("priorityClassName".to_owned(), json!(class));
     }
     if let Some(shard) = shard {
-        fields.insert("affinity".to_owned(), apart_within_shard(cluster, shard));
+        fields.insert(
+            "affinity".to_owned(),
+            apart(cluster, &with_shard(selector_labels(cluster), shard)),
+        );
         fields.insert("topologySpreadConstraints".to_owned(), spread_evenly(cluster));
     }
     spec
@@ -107,9 +110,10 @@ fn spec(cluster: &ValidatedCluster, shard: Option<u16>) -> Value {
 
 const MACHINE: &str = "kubernetes.io/hostname";
 
-/// Spreads a shard's pods over Kubernetes nodes and zones, so that one failure loses only one copy.
-fn apart_within_shard(cluster: &ValidatedCluster, shard: u16) -> Value {
-    let selector = json!({"matchLabels": with_shard(selector_labels(cluster), shard)});
+/// Spreads the pods with these labels over Kubernetes nodes and zones, so that one failure loses
+/// only one of them.
+pub(super) fn apart(cluster: &ValidatedCluster, labels: &BTreeMap<&str, String>) -> Value {
+    let selector = json!({"matchLabels": labels});
     let term = |key: &str| json!({"labelSelector": selector, "topologyKey": key});
     let places = [
         (MACHINE, cluster.scheduling.spread.node, 100),

@@ -1,11 +1,14 @@
-//! Two Services: a headless one for the nodes' DNS names, and one for clients.
+//! The Services: a headless one for the nodes' DNS names, one for clients, and in standalone mode
+//! one for each role.
 
+use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
 
 use super::{
     ADMIN_PORT, BUS_PORT, CONTROL_PORT, Kind, Object, client_ports, common_labels, metadata,
-    selector_labels, with_extra,
+    read_port, selector_labels, with_extra,
 };
+use crate::api::LABEL_ROLE;
 use crate::validate::ValidatedCluster;
 
 /// The name of the headless Service, which is the nodes' DNS subdomain. Other objects that apply to
@@ -38,20 +41,60 @@ pub(super) fn nodes(cluster: &ValidatedCluster) -> Object {
     of_family(cluster, name, manifest)
 }
 
-/// The Service that clients connect to first. Any ready node tells them about all the others.
+/// The Service that clients connect to. Any ready node tells them about all the others, or in
+/// standalone mode relays them to the primary. So it works without the operator.
 pub(super) fn clients(cluster: &ValidatedCluster) -> Object {
     let ports = client_ports(cluster).into_iter();
     let ports: Vec<Value> = ports.map(|(name, number)| port(name, number)).collect();
     let metadata = metadata(cluster, &cluster.name, &common_labels(cluster));
+    let mut selector = selector_labels(cluster);
+    selector.extend(cluster.service_pod.clone().map(|pod| (super::external::POD_NAME, pod)));
     let manifest = json!({
         "metadata": with_extra(metadata, &cluster.objects.service.metadata),
         "spec": {
             "type": cluster.objects.service.kind,
-            "selector": selector_labels(cluster),
+            "selector": selector,
             "ports": ports,
         },
     });
     of_family(cluster, cluster.name.clone(), manifest)
+}
+
+/// The name of the Service that serves reads from replicas.
+pub fn replicas_name(cluster: &str) -> String {
+    format!("{cluster}-replicas")
+}
+
+fn primary_name(cluster: &str) -> String {
+    format!("{cluster}-primary")
+}
+
+/// Whether this is the name of one of the Services of [`by_role`].
+pub(crate) fn is_of_a_role(cluster: &str, name: &str) -> bool {
+    name == replicas_name(cluster) || name == primary_name(cluster)
+}
+
+/// The Services that select by the role label. A stale label is harmless: a replica relays to the
+/// primary, and a primary serves its read port.
+pub(super) fn by_role(cluster: &ValidatedCluster) -> Vec<Object> {
+    if cluster.mode == ClientMode::Cluster {
+        return Vec::new();
+    }
+    let service = |name: String, role: &str, target: fn(u16) -> u16| {
+        let port = |(name, port)| json!({"name": name, "port": port, "targetPort": target(port), "protocol": "TCP"});
+        let ports: Vec<Value> = client_ports(cluster).into_iter().map(port).collect();
+        let mut selector = selector_labels(cluster);
+        selector.insert(LABEL_ROLE, role.to_owned());
+        let manifest = json!({
+            "metadata": metadata(cluster, &name, &common_labels(cluster)),
+            "spec": {"selector": selector, "ports": ports},
+        });
+        of_family(cluster, name, manifest)
+    };
+    vec![
+        service(primary_name(&cluster.name), "primary", |port| port),
+        service(replicas_name(&cluster.name), "replica", read_port),
+    ]
 }
 
 /// Completes a Service with the desired IP families.

@@ -74,7 +74,7 @@ impl ValidatedCluster {
 }
 
 pub(super) fn check(auth: &Auth, faults: &mut Faults) -> PasswordSources {
-    super::check_users(&auth.users, faults);
+    super::users::check_users(&auth.users, faults);
     let mut check_path = |field: String, path: &str| {
         let fits = |c: char| c.is_ascii_alphanumeric() || "_./-".contains(c);
         if !path.starts_with('/') || path.ends_with('/') || !path.chars().all(fits) {

@@ -132,9 +132,9 @@ pub struct Failover {
     #[serde(default = "five_thousand")]
     #[schemars(range(min = 500, max = 120_000))]
     pub node_timeout_ms: u32,
-    /// What to do when the nodes cannot hold an election, because a majority of primaries is down
-    /// or there are fewer than three. `Auto` promotes a replica once its primary is confirmed dead.
-    /// `Manual` waits for you to do it. Defaults to `Auto`.
+    /// What to do when the nodes cannot hold an election, because a majority of the voters is down,
+    /// or there are fewer than three shards and no arbiters. `Auto` promotes a replica once its
+    /// primary is confirmed dead. `Manual` waits for you to do it. Defaults to `Auto`.
     #[serde(default)]
     pub quorum_loss: QuorumLoss,
     /// Whether primaries are spread out again when one Kubernetes node hosts at least half of them,

@@ -231,9 +231,30 @@ impl World {
         self.kubectl(&["get", "secret", &secret, "-o", template])
     }
 
-    /// The cluster's pods, in order of their names.
+    /// An entry of the connection Secret.
+    pub fn connection(&self, name: &str, key: &str) -> String {
+        let template = format!("go-template={{{{index .data {key:?} | base64decode}}}}");
+        self.kubectl(&["get", "secret", &format!("{name}-connection"), "-o", &template])
+    }
+
+    /// The cluster IP of a Service.
+    pub fn service_ip(&self, service: &str) -> String {
+        self.kubectl(&["get", "service", service, "-o=jsonpath={.spec.clusterIP}"])
+    }
+
+    /// The pods of the cluster's shards, in order of their names.
     pub fn pods(&self, name: &str) -> Vec<Pod> {
-        let selector = format!("labelSelector=holdfast.dev/cluster%3D{name}");
+        self.pods_of(name, "holdfast")
+    }
+
+    /// The pods of the cluster's arbiters.
+    pub fn arbiters(&self, name: &str) -> Vec<Pod> {
+        self.pods_of(name, "holdfast-arbiter")
+    }
+
+    fn pods_of(&self, name: &str, app: &str) -> Vec<Pod> {
+        let selector =
+            format!("labelSelector=holdfast.dev/cluster%3D{name},app.kubernetes.io/name%3D{app}");
         let list = API.get(&format!("/api/v1/namespaces/{}/pods?{selector}", self.namespace));
         let list = list.unwrap_or_default();
         let mut pods: Vec<Pod> = list["items"].as_array().into_iter().flatten().map(pod).collect();

@@ -17,6 +17,7 @@ mod properties;
 mod random;
 mod reshards;
 mod script;
+mod small_clusters;
 mod status;
 mod storage;
 mod tls;

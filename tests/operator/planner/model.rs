@@ -5,10 +5,12 @@
 //! checks invariants. `observe.rs` makes an observation. Every slot that was ever written holds one
 //! key, so the data is the set of slots that still have their key.
 
+mod arbiters;
 mod claims;
 mod effects;
 mod interventions;
 mod lifecycle;
+mod mode;
 mod mounts;
 mod nodes;
 mod observe;
@@ -115,6 +117,9 @@ pub(crate) struct World {
     /// The Secret that `spec.tls` names is not there.
     pub(crate) lacks_certificate: bool,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
+    pub(crate) arbiters: arbiters::Arbiters,
+    /// Keys in databases other than 0.
+    pub(crate) other_keys: u64,
     pub(crate) machines_gone: BTreeSet<String>,
     pub(crate) memory: Memory,
     pub(crate) mounts: mounts::Mounts,
@@ -168,6 +173,8 @@ impl World {
             passwords: BTreeMap::new(),
             lacks_certificate: false,
             nodes: BTreeMap::new(),
+            arbiters: arbiters::Arbiters::default(),
+            other_keys: 0,
             machines_gone: BTreeSet::new(),
             memory: Memory::default(),
             mounts: mounts::Mounts::default(),
@@ -248,6 +255,8 @@ impl World {
         self.check_passwords();
         self.end_lingering();
         self.tls_tick();
+        self.mode_tick();
+        self.arbiters_tick();
         self.nodes_tick();
     }
 

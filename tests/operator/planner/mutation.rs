@@ -92,7 +92,8 @@ impl Walk {
     fn new() -> Self {
         let mut store = empty_store(1);
         seed_objects(&mut store, 0).unwrap();
-        let world = World::new(Value::Null);
+        let mut world = World::new(Value::Null);
+        world.arbiters.is_supported = true;
         Self { store, world, story: String::new(), counts: Counts::default() }
     }
 

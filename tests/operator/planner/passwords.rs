@@ -134,10 +134,11 @@ fn a_switch_changes_no_pod_until_the_secret_exists_and_the_nodes_support_it() {
 }
 
 #[test]
-fn a_cluster_without_a_password_has_only_the_control_ports_secret() {
+fn a_cluster_without_a_password_generates_only_that_of_the_control_port() {
     let world = cluster_with(json!({"noPassword": true}));
     let secrets = world.objects.keys().filter(|(kind, _)| kind.as_str() == "Secret");
-    assert_eq!(secrets.map(|(_, name)| name).collect::<Vec<_>>(), ["cache-internal"]);
+    let names: Vec<_> = secrets.map(|(_, name)| name).collect();
+    assert_eq!(names, ["cache-connection", "cache-internal"]);
     assert!(!world.pods["cache-0-0"].template.to_string().contains("default-user"));
 }
 

@@ -115,6 +115,12 @@ fn happen(world: &mut World, happening: &Happening, image: &mut u8) {
 fn assert_whole(world: &World) {
     assert!(world.violations.is_empty(), "{:?}", world.violations);
     let cluster = world.cluster();
+    let has_arbiters = world.arbiters.is_supported
+        && world.carried.arbiters_by_default
+        && cluster.shards < 3
+        && cluster.replicas_per_shard > 0;
+    assert_eq!(world.arbiters.pods.len(), if has_arbiters { 3 } else { 0 });
+    assert_eq!(world.arbiters.voters.has_primaries(), !has_arbiters);
     let pods = usize::from(cluster.shards) * usize::from(cluster.replicas_per_shard + 1);
     assert_eq!(world.pods.len(), pods);
     assert_eq!(world.slots_with_their_key().len(), 16384);
@@ -141,8 +147,10 @@ proptest! {
         then_shards in 1..=4_u16,
         then_replicas in 0..=2_u16,
         choices in prop::collection::vec(any::<prop::sample::Index>(), 64),
+        has_arbiters: bool,
     ) {
         let mut world = World::new(wish(shards, replicas, 0));
+        world.arbiters.is_supported = has_arbiters;
         for spec in [wish(shards, replicas, 0), wish(then_shards, then_replicas, 1)] {
             world.spec = spec;
             let mut looks = 0;
@@ -168,8 +176,10 @@ proptest! {
     #[test]
     fn converges_whatever_happened_and_then_stays_at_rest(
         happenings in prop::collection::vec(happening(), 1..12),
+        has_arbiters: bool,
     ) {
         let mut world = World::new(wish(3, 1, 0));
+        world.arbiters.is_supported = has_arbiters;
         converge(&mut world, 100);
         world.write();
         let mut image = 0;

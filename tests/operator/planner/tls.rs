@@ -25,7 +25,7 @@ fn for_clients() -> Value {
 }
 
 /// One reconcile and one tick. Returns the plan.
-fn step(world: &mut World) -> Plan {
+pub(crate) fn step(world: &mut World) -> Plan {
     let plan = plan_of(world);
     plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
     world.tick();
@@ -34,7 +34,7 @@ fn step(world: &mut World) -> Plan {
 }
 
 /// Returns the number of reconciles that it took.
-fn converge(world: &mut World) -> usize {
+pub(crate) fn converge(world: &mut World) -> usize {
     let done = (0..300).find(|_| step(world) == Plan::default());
     done.unwrap_or_else(|| panic!("it does not converge:\n{}", say(&plan_of(world))))
 }

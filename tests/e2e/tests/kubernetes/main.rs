@@ -22,6 +22,7 @@ mod redis_tools;
 mod rig;
 mod rolling_update;
 mod scaling;
+mod standalone;
 mod status;
 mod storage;
 mod tls;

@@ -3,6 +3,8 @@
 //! On any other cluster, leave them out with `--skip rig::`.
 
 mod addresses;
+mod applications;
+mod arbiters;
 mod assigned_ids;
 mod autoscaling;
 mod cert_manager;

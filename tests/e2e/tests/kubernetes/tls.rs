@@ -11,7 +11,7 @@ use holdfast_e2e::{Load, World};
 use serde_json::json;
 
 /// Sends one command over TLS and follows redirects. A failure gives an empty or error text.
-fn ask(authority: &Authority, ip: &str, password: &str, words: &[&str]) -> String {
+pub(crate) fn ask(authority: &Authority, ip: &str, password: &str, words: &[&str]) -> String {
     let mut client = std::process::Command::new("timeout");
     client.args(["2", "redis-cli", "-c", "--tls", "-h", ip, "-p", "6380", "--cacert"]);
     client.arg(authority.file.path()).args(words).env("REDISCLI_AUTH", password);
@@ -60,7 +60,7 @@ fn tls_is_turned_on_required_and_turned_off_under_load() {
     assert_eq!(keys, 6, "each list is on a primary and its replica");
 
     let stop = AtomicBool::new(false);
-    let service = world.kubectl(&["get", "service", "cache", "-o=jsonpath={.spec.clusterIP}"]);
+    let service = world.service_ip("cache");
     let acknowledged = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(&service, &authority, &password, &stop));
         world.change("cache", json!({"tls": {"plaintextPort": false}}));

@@ -16,6 +16,8 @@ fn bad_manifests_are_refused_with_the_name_of_the_field() {
         ("shards: 3\npersistence: {mode: aof}", "persistence"),
         ("shards: 3\npersistence: {mode: sometimes}", "spec.persistence.mode"),
         ("shards: 3\nstorage: {size: plenty}", "storage"),
+        ("shards: 2\nmode: Standalone", "spec.mode Standalone requires spec.shards"),
+        ("shards: 1\ndatabases: 0", "spec.databases"),
         ("shards: 3\nfailover: {nodeTimeoutMs: 1}", "spec.failover.nodeTimeoutMs"),
     ];
     for (spec, field) in cases {

@@ -272,6 +272,10 @@ impl Operator {
         for (name, pod) in &world.pods {
             let _ = writeln!(text, "{name} {}", pod.revision);
         }
+        for (name, pod) in &world.arbiters.pods {
+            let votes = world.arbiters.voters.oldest().has_arbiter(pod.id);
+            let _ = writeln!(text, "{name} {} {votes}", pod.revision);
+        }
         for name in world.volumes.keys() {
             let (size, class) = (&world.volume_sizes[name], &world.claims.classes[name]);
             let _ = writeln!(text, "{name} {size} {class}");
@@ -295,12 +299,13 @@ impl Operator {
 
 /// Combines the old Kubernetes state with the current node states.
 fn hide_events(observed: &mut Observed, mut old: Observed) {
-    for pod in &mut old.pods {
-        let same = observed.pods.iter().find(|now| now.uid == pod.uid);
+    for pod in old.pods.iter_mut().chain(&mut old.arbiters) {
+        let same = observed.pods.iter().chain(&observed.arbiters).find(|now| now.uid == pod.uid);
         pod.view = same.map_or(NodeView::Silent { for_ms: 0 }, |now| now.view.clone());
     }
-    let Observed { pods, departed, stateful_sets, volumes, objects, .. } = old;
-    *observed = Observed { pods, departed, stateful_sets, volumes, objects, ..observed.clone() };
+    let Observed { pods, arbiters, departed, stateful_sets, volumes, objects, .. } = old;
+    let now = observed.clone();
+    *observed = Observed { pods, arbiters, departed, stateful_sets, volumes, objects, ..now };
 }
 
 /// `DeclareDead` is one request for each node. Every other step is a single request.

@@ -62,6 +62,10 @@ fn three_shards() -> Value {
     json!({"shards": 3, "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"}})
 }
 
+fn with_arbiters() -> Value {
+    json!({"shards": 1, "storage": {"size": "1Gi"}, "arbiters": {"enabled": true}})
+}
+
 fn in_memory() -> Value {
     json!({"shards": 3})
 }
@@ -121,6 +125,37 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             (0, |world| world.key_bytes = Some(|slot| if slot < 1000 { 100_000 } else { 1000 })),
             (0, |world| wish(world, "rebalance", json!({"policy": "Memory"}))),
             (3, |world| wish(world, "shards", json!(2))),
+        ],
+    },
+    Scenario {
+        name: "arbiters are added, replaced by an update, and removed",
+        before: two_shards,
+        then: &[
+            (0, |world| wish(world, "arbiters", json!({"enabled": true}))),
+            (10, |world| wish(world, "image", json!({"tag": "2"}))),
+            (60, |world| wish(world, "arbiters", json!({"enabled": false}))),
+        ],
+    },
+    Scenario {
+        name: "with arbiters to three shards and back",
+        before: with_arbiters,
+        then: &[
+            (0, |world| wish(world, "shards", json!(3))),
+            (30, |world| wish(world, "shards", json!(1))),
+        ],
+    },
+    Scenario {
+        name: "two arbiters are lost",
+        before: with_arbiters,
+        then: &[(0, |world| world.arbiters.pods.retain(|name, _| name.ends_with('0')))],
+    },
+    Scenario {
+        name: "to standalone mode, and on to two shards",
+        before: with_arbiters,
+        then: &[
+            (0, |world| wish(world, "mode", json!("Standalone"))),
+            (10, |world| wish(world, "mode", json!("Cluster"))),
+            (10, |world| wish(world, "shards", json!(2))),
         ],
     },
     Scenario {

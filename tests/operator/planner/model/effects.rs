@@ -13,6 +13,8 @@ use super::claims::class_in;
 use super::nodes::{Job, Node};
 use super::{Set, World};
 
+const ARBITERS: &str = "cache-arbiter";
+
 impl World {
     /// Carries out one step. Returns an error if the step does not match the current state.
     pub(crate) fn carry_out(&mut self, step: &Step) -> Result<(), String> {
@@ -27,8 +29,14 @@ impl World {
                 self.annotations.remove(*name);
             }
             Step::Apply(object) => self.apply(object),
+            Step::ApplyConnection(secret) => self.apply(&secret.object),
+            Step::DeletePod { name, uid, .. } | Step::ForceDeletePod { name, uid, .. }
+                if name.starts_with(ARBITERS) =>
+            {
+                self.delete_arbiters(Some(uid), matches!(step, Step::ForceDeletePod { .. }));
+            }
             Step::CreateSecret(purpose) => self.create_secret(*purpose),
-            Step::SetOwner { kind: Kind::StatefulSet, name, is_owned, .. } => {
+            Step::SetOwner { kind: Kind::StatefulSet, name, is_owned, .. } if name != ARBITERS => {
                 self.sets.get_mut(name).ok_or("no such set")?.has_owner = *is_owned;
             }
             Step::SetOwner { kind, name, is_owned, .. } => {
@@ -42,6 +50,9 @@ impl World {
                 annotations.retain(|_, value| !value.is_null());
             }
             Step::DeleteObject { kind, name, .. } => {
+                if *kind == Kind::StatefulSet {
+                    self.delete_arbiters(None, false);
+                }
                 self.objects.remove(&(*kind, name.clone()));
             }
             Step::LabelRole { pod, role, .. } => {
@@ -67,6 +78,7 @@ impl World {
     fn carry_out_on_node(&mut self, step: &Step) -> Result<(), String> {
         match step {
             Step::Adopt { on, former } => self.adopt(on, former),
+            Step::SetVoters { on, arbiters } => self.at(on).map(|_| self.set_voters(*arbiters)),
             Step::Meet { on, other, .. } => self.meet(on, other),
             Step::Forget { on, node_id } => self.forget(on, *node_id),
             Step::GiveUp { on, node_id, .. } => self.give_up(on, *node_id),
@@ -137,7 +149,7 @@ impl World {
     }
 
     fn apply(&mut self, object: &Object) {
-        if object.kind != Kind::StatefulSet {
+        if object.kind != Kind::StatefulSet || object.name == ARBITERS {
             let mut live = object.manifest.clone();
             live["metadata"]["resourceVersion"] = json!(object.hash);
             if live["spec"]["type"] == "NodePort" {
@@ -276,6 +288,9 @@ impl World {
 
     fn meet(&mut self, on: &Address, other: &Address) -> Result<(), String> {
         let one = self.at(on)?;
+        if other.pod.starts_with(ARBITERS) {
+            return self.meet_arbiter(one, other);
+        }
         let two = self.at(other)?;
         let (one_ip, two_ip) = (self.nodes[&one].ip.clone(), self.nodes[&two].ip.clone());
         self.nodes.get_mut(&one).unwrap().known.insert(two, two_ip);
@@ -285,7 +300,10 @@ impl World {
 
     fn forget(&mut self, on: &Address, id: NodeId) -> Result<(), String> {
         let node = self.at(on)?;
-        let gone = &self.nodes[&id];
+        let Some(gone) = self.nodes.get(&id) else {
+            self.forget_arbiter(node, id);
+            return Ok(());
+        };
         if !gone.slots.is_empty() || gone.alive {
             self.violations.push(format!("{id} was forgotten although it is alive or owns slots"));
         }

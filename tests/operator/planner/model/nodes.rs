@@ -65,6 +65,7 @@ pub(crate) struct Node {
     pub(crate) failed: BTreeSet<NodeId>,
     pub(crate) dead_ticks: u32,
     pub(crate) tls_stage: holdfast_wire::tls_stage::TlsStage,
+    pub(crate) mode: holdfast_wire::state::ClientMode,
 }
 
 fn id_of(number: u64) -> NodeId {
@@ -86,8 +87,9 @@ impl World {
         let (uid, ip) = (self.pods[pod].uid.clone(), self.pods[pod].ip.clone());
         let cluster = self.carried.cluster_id.clone().unwrap_or_default();
         let tls_stage = self.written_tls_stage().unwrap_or_default();
+        let mode = self.written_mode().unwrap_or_default();
         let node = self.nodes.get_mut(&id).unwrap();
-        node.tls_stage = tls_stage;
+        (node.tls_stage, node.mode) = (tls_stage, mode);
         let had_keys = !node.keyed.is_empty();
         if node.cluster.is_empty() {
             node.cluster.clone_from(&cluster);
@@ -183,7 +185,8 @@ impl World {
     pub(super) fn has_majority(&self) -> bool {
         let owners = self.owners();
         let alive = owners.iter().filter(|id| self.nodes[id].alive).count();
-        alive * 2 > owners.len()
+        self.has_arbiter_majority()
+            && (!self.arbiters.voters.has_primaries() || alive * 2 > owners.len())
     }
 
     /// If a majority is up, marks a node FAIL after it has been dead for three seconds.

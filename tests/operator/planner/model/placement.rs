@@ -79,6 +79,7 @@ impl World {
         self.scheduler.not_ready.insert(machine.to_owned());
         let there = self.pods.values_mut().filter(|pod| pod.machine == machine);
         there.for_each(|pod| pod.deleting = true);
+        self.arbiters.pods.values_mut().for_each(|pod| pod.deleting |= pod.machine == machine);
     }
 
     pub(crate) fn power_on(&mut self, machine: &str) {

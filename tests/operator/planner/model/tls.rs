@@ -7,7 +7,7 @@ use holdfast_wire::tls_stage::TlsStage;
 use super::World;
 
 impl World {
-    fn has_directive(&self, start: &str) -> Option<bool> {
+    pub(super) fn has_directive(&self, start: &str) -> Option<bool> {
         let config_map = self.objects.get(&(Kind::ConfigMap, "cache-config".to_owned()))?;
         let text = config_map["data"]["holdfast.conf"].as_str()?.replace('"', "");
         Some(text.lines().any(|line| line.starts_with(start)))

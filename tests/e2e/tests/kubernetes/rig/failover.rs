@@ -1,6 +1,6 @@
 //! After a primary is killed, its shard accepts writes again within seconds. No write is lost that
-//! was acknowledged more than a second before. This also holds for one and two shards, where the
-//! nodes have no majority for an election.
+//! was acknowledged more than a second before. This also holds for one and two shards without
+//! arbiters, where the nodes have no majority for an election.
 
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ fn two_shards_fail_over_five_times() {
 fn kill_primaries(test: &str, shards: u16, times: u32) {
     let world = World::on_rig(test);
     // Failback must not move primaries while failovers are timed.
-    world.create("cache", &format!("shards: {shards}\nfailover: {{failback: Never}}"));
+    let spec = "failover: {failback: Never}\narbiters: {enabled: false}";
+    world.create("cache", &format!("shards: {shards}\n{spec}"));
     let password = world.password("cache");
     let mut gaps = Vec::new();
     for round in 0..times {

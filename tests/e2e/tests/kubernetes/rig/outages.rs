@@ -1,4 +1,4 @@
-//! Clients do not notice a control plane outage. Clusters too small for an election survive killed
+//! Clients do not notice a control plane outage. Small clusters without arbiters survive killed
 //! containers and crashed Kubernetes nodes.
 
 use std::thread::sleep;
@@ -32,13 +32,11 @@ fn clients_do_not_notice_that_the_control_plane_is_away() {
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
 fn one_and_two_shards_survive_kills_and_crashed_machines() {
+    const SPEC: &str = "arbiters: {enabled: false}\nscheduling: {spread: {node: Required}}";
     const TAINT: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
     for shards in [1, 2] {
         let world = World::on_rig(&format!("small{shards}"));
-        world.create(
-            "cache",
-            &format!("shards: {shards}\nscheduling: {{spread: {{node: Required}}}}"),
-        );
+        world.create("cache", &format!("shards: {shards}\n{SPEC}"));
         // Replace the pod, or the kubelet's restart backoff would grow with each kill.
         let renew = |pod: &Pod| drop(world.kubectl(&["delete", "pod", &pod.name]));
         let kill = |round| strike(&world, round, |pod| world.kill_now(&pod.name), renew);

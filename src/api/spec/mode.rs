@@ -1,0 +1,41 @@
+//! The settings of small clusters: standalone mode and arbiters.
+
+use holdfast_wire::state::ClientMode;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Resources;
+
+/// How the cluster appears to clients.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// As a Redis Cluster, for cluster clients.
+    #[default]
+    Cluster,
+    /// As one plain Redis server.
+    Standalone,
+}
+
+/// Three small pods that vote in failovers while there are fewer than three shards.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Arbiters {
+    /// Runs the arbiters, so that one or two shards fail over without the operator, even when a
+    /// Kubernetes node crashes or is cut off. There are none with three or more shards, or without
+    /// replicas. Defaults to `status.arbitersByDefault`, which is true for new clusters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
+    /// CPU and memory of each arbiter. Defaults to requests of 10m and 32Mi and a limit of 128Mi,
+    /// and to a limit of 250m if `spec.resources` limits the CPU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<Resources>,
+}
+
+impl From<Mode> for ClientMode {
+    fn from(mode: Mode) -> Self {
+        match mode {
+            Mode::Cluster => Self::Cluster,
+            Mode::Standalone => Self::Standalone,
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Makes three arbiters the voters of a cluster with fewer than three shards (ADR 42).
+//!
+//! ```text
+//!   add      create the pods ──> introduce them ──> HOLDFAST VOTERS id id id
+//!   remove   HOLDFAST VOTERS PRIMARIES ──> delete the pods ──> forget them
+//! ```
+//!
+//! The nodes complete each change by themselves, and it is safe whatever is proposed. So this
+//! module only has to avoid proposals that would pause writes. An arbiter keeps its state in an
+//! emptyDir, so a new pod is a new voter, and is added like the first three.
+
+mod pods;
+
+use std::collections::BTreeMap;
+
+use holdfast_wire::id::NodeId;
+use holdfast_wire::state::{NodeState, PeerState};
+use holdfast_wire::voters::{self, ARBITERS, VoterSet, Voters};
+
+use super::topology::{self, Member, Topology};
+use super::{Context, Plan, Step, WaitingFor};
+use crate::facts::Observed;
+use crate::resources::{Object, arbiter_objects, arbiters_name};
+use crate::validate::ValidatedCluster;
+pub(super) use pods::are_current;
+
+/// A node grants no lease in its first second.
+const STARTING_MS: u64 = 1100;
+
+/// The voters, and the arbiters that respond.
+pub(crate) struct Voting<'a> {
+    /// The sets of all data nodes, merged.
+    pub(crate) voters: Voters,
+    /// Every data node has exactly these sets, and they are one.
+    is_settled: bool,
+    pub(crate) arbiters: BTreeMap<NodeId, Member<'a>>,
+}
+
+impl<'a> Voting<'a> {
+    pub(crate) fn new(observed: &'a Observed, topology: &Topology<'a>) -> Self {
+        let views = || topology.members.values().filter_map(|one| one.state.voting.as_ref());
+        let voters =
+            views().fold(Voters::default(), |all, view| all.merged(&view.voters).unwrap_or(all));
+        let is_settled = !voters.is_changing() && views().all(|view| view.voters == voters);
+        let arbiters = observed.arbiters.iter().filter_map(topology::member);
+        let ours = arbiters.filter(|one| {
+            observed.carried.cluster_id.as_ref() == Some(&one.state.cluster_id)
+                && one.state.voting.as_ref().is_some_and(|voting| voting.is_arbiter)
+        });
+        Self { voters, is_settled, arbiters: ours.map(|one| (one.id, one)).collect() }
+    }
+
+    /// How many arbiters of a set respond.
+    pub(crate) fn responding(&self, set: &VoterSet) -> usize {
+        self.arbiters.keys().filter(|id| set.has_arbiter(**id)).count()
+    }
+
+    /// Whether a majority responds in every set of arbiters.
+    pub(super) fn has_majority(&self) -> bool {
+        let has = |set: &VoterSet| set.arbiters.is_none() || self.responding(set) * 2 > ARBITERS;
+        self.voters.sets().iter().all(has)
+    }
+
+    /// Whether three responding arbiters are the only voters.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_settled && self.responding(&self.voters.newest()) == ARBITERS
+    }
+}
+
+/// Whether the spec, or its default, asks for arbiters where they are of use.
+pub(crate) fn are_enabled(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+    cluster.arbiters.unwrap_or(observed.carried.arbiters_by_default)
+        && cluster.replicas_per_shard > 0
+}
+
+fn too_old<'t, 'a>(context: &'t Context<'a>) -> Option<&'t Member<'a>> {
+    context.topology.members.values().find(|member| member.state.voting.is_none())
+}
+
+/// They stay during a scale-out until three primaries own slots. They are created only once a node
+/// has shown that the image supports them.
+fn are_desired(context: &Context<'_>) -> bool {
+    let exist = context.observed.arbiter_set().is_some();
+    are_enabled(context.cluster, context.observed)
+        && !context.cluster.hibernate
+        && (context.cluster.shards < 3 || exist && context.topology.voters() < 3)
+        && (exist || !context.topology.members.is_empty())
+        && too_old(context).is_none()
+}
+
+/// Whether shards must not be drained yet, because too few primaries would be left to vote.
+pub(super) fn are_awaited(context: &Context<'_>) -> bool {
+    are_desired(context) && context.voting.voters.has_primaries() && context.topology.voters() >= 3
+}
+
+/// The arbiters' objects. They stay for as long as a node may need the arbiters' votes.
+pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
+    let may_vote = context.voting.voters.has_arbiters() || context.topology.members.is_empty();
+    if are_desired(context) || may_vote && context.observed.arbiter_set().is_some() {
+        arbiter_objects(context.cluster, context.cluster_id)
+    } else {
+        Vec::new()
+    }
+}
+
+pub(super) fn arbiters(context: &Context<'_>, plan: &mut Plan) {
+    let (cluster, voting) = (context.cluster, &context.voting);
+    let (is_desired, name) = (are_desired(context), arbiters_name(&cluster.name));
+    if let Some(old) = too_old(context).filter(|old| old.pod.revision == context.revision)
+        && cluster.arbiters == Some(true)
+        && cluster.shards < 3
+    {
+        let message = "this node version has no arbiters; update the image first, with spec.image \
+                       or kubectl holdfast restart";
+        plan.wait(WaitingFor::NodeTooOld, &old.pod.name, message.to_owned());
+    }
+    if is_desired {
+        introduce(context, plan);
+    }
+    let candidates = candidates(context).filter(|_| is_desired);
+    // Without a majority of arbiters no write is acknowledged. The primaries then vote again.
+    let is_stuck = !voting.has_majority()
+        && context.topology.members.values().all(|member| !member.state.cluster_ok);
+    if candidates.is_some() || !is_desired || is_stuck {
+        propose(context, candidates, plan);
+    }
+    forget(context, plan);
+    pods::replace(context, is_desired, plan);
+    let message = if is_desired {
+        (!voting.is_complete()).then(|| pods::what_is_missing(context))
+    } else if voting.voters.has_arbiters() {
+        Some("waiting until every node has returned the votes to the primaries".to_owned())
+    } else {
+        (!context.observed.arbiters.is_empty()).then(|| "the pods are terminating".to_owned())
+    };
+    if let Some(message) = message {
+        plan.wait(WaitingFor::Arbiters, &name, message);
+    }
+}
+
+/// The arbiters that a node lists.
+fn listed(state: &NodeState) -> impl Iterator<Item = (NodeId, &PeerState)> {
+    let peers = state.voting.iter().flat_map(|voting| &voting.arbiters);
+    peers.filter_map(|peer| Some((peer.node_id.parse().ok()?, peer)))
+}
+
+fn is_connected(node: &Member<'_>, arbiter: NodeId) -> bool {
+    listed(node.state).any(|(id, peer)| id == arbiter && peer.connected)
+}
+
+/// Whether an arbiter remembers only primaries that the data nodes have never known. Their old
+/// claims would take the slots from a cluster that was recreated empty.
+fn is_stale(topology: &Topology<'_>, arbiter: &Member<'_>) -> bool {
+    let is_known =
+        |id: &NodeId| topology.members.contains_key(id) || topology.heard.contains_key(id);
+    let is_listed = |member: &Member<'_>| listed(member.state).any(|(id, _)| id == arbiter.id);
+    arbiter.peers.iter().any(|(id, peer)| !peer.slots.is_empty() && !is_known(id))
+        && !topology.members.values().any(is_listed)
+}
+
+/// The arbiters find each other through the data nodes' gossip.
+fn introduce(context: &Context<'_>, plan: &mut Plan) {
+    let topology = &context.topology;
+    let arbiters = context.voting.arbiters.values();
+    for arbiter in arbiters.filter(|one| !one.pod.deleting && !is_stale(topology, one)) {
+        for member in topology.members.values() {
+            let is_found = |(id, peer): (NodeId, &PeerState)| {
+                id == arbiter.id && (peer.connected || peer.address == arbiter.pod.ip)
+            };
+            if !(listed(member.state).any(is_found) && arbiter.knows(member)) {
+                plan.steps.push(super::join::meet(member, arbiter));
+            }
+        }
+    }
+}
+
+/// The three arbiters, once each could grant a lease at once.
+fn candidates(context: &Context<'_>) -> Option<[NodeId; ARBITERS]> {
+    let (all, members) = (&context.voting.arbiters, &context.topology.members);
+    let is_ready = |arbiter: &&Member<'_>| {
+        let is_linked = |member: &Member<'_>| {
+            let back = arbiter.peers.get(&member.id).is_some_and(|peer| peer.connected);
+            back && is_connected(member, arbiter.id)
+        };
+        !arbiter.pod.deleting
+            && arbiter.for_ms >= STARTING_MS
+            && members.values().all(is_linked)
+            && all.keys().all(|id| *id == arbiter.id || is_connected(arbiter, *id))
+    };
+    voters::arbiters(all.values().filter(is_ready).map(|arbiter| arbiter.id))
+}
+
+/// Begins a change, unless it is under way or the nodes could not complete it.
+fn propose(context: &Context<'_>, arbiters: Option<[NodeId; ARBITERS]>, plan: &mut Plan) {
+    let (topology, voting) = (&context.topology, &context.voting);
+    let is_between_arbiters = arbiters.is_some() && !voting.voters.has_primaries();
+    let can_complete = topology.heard.is_empty() || is_between_arbiters && voting.has_majority();
+    if voting.voters.newest().arbiters == arbiters || !can_complete {
+        return;
+    }
+    let is_informed = |member: &&Member<'_>| {
+        member.state.voting.as_ref().is_some_and(|view| view.voters == voting.voters)
+    };
+    let on = topology.members.values().filter(is_informed).max_by_key(|one| one.slots.len());
+    if let Some(on) = on.filter(|_| context.observed.carried.formed) {
+        plan.steps.push(Step::SetVoters { on: on.address(), arbiters });
+    }
+}
+
+/// Makes the nodes forget arbiters that neither vote nor run in a pod.
+fn forget(context: &Context<'_>, plan: &mut Plan) {
+    let voting = &context.voting;
+    let is_gone = |id: &NodeId| {
+        !voting.arbiters.contains_key(id)
+            && !voting.voters.sets().iter().any(|set| set.has_arbiter(*id))
+    };
+    if context.observed.arbiters.iter().any(|pod| pod.view.state().is_none()) {
+        return;
+    }
+    for member in context.topology.members.values() {
+        let gone = listed(member.state).map(|(id, _)| id).filter(is_gone);
+        plan.steps.extend(gone.map(|node_id| Step::Forget { on: member.address(), node_id }));
+    }
+}

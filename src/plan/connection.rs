@@ -1,0 +1,31 @@
+//! Keeps the connection Secret current.
+//!
+//! An application may read it at any moment. So a new password or port goes into it only once every
+//! node that responds accepts it. The previous password stays valid for its grace period.
+
+use holdfast_wire::state::NodeState;
+
+use super::{Context, Plan, Step};
+use crate::resources::{Kind, connection, is_within};
+
+pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
+    let (cluster, observed) = (context.cluster, context.observed);
+    let desired = connection(cluster, observed);
+    let Some(desired) = desired.filter(|_| !observed.has_foreign_connection_secret) else { return };
+    let (name, entries) = (&desired.object.name, &desired.object.manifest["stringData"]);
+    let accepts = |state: &NodeState| {
+        let has_password = entries["password"]
+            .as_str()
+            .is_none_or(|digest| ["", digest].contains(&state.password_digest.as_str()));
+        has_password && state.certificate.is_some() == cluster.tls.is_some()
+    };
+    let live = observed.objects.iter().find(|fact| fact.kind == Kind::Secret && fact.name == *name);
+    let is_due = live.is_none_or(|fact| {
+        let is_intact = is_within(entries, &fact.live["stringData"]);
+        (fact.applied_hash != desired.object.hash || !is_intact)
+            && context.topology.members.values().all(|member| accepts(member.state))
+    });
+    if is_due {
+        plan.steps.push(Step::ApplyConnection(Box::new(desired)));
+    }
+}

@@ -1,0 +1,118 @@
+//! Changes `spec.mode` on running nodes, and routes the client Service around a failed pod.
+//!
+//! ```text
+//!   cluster <──> transition <──> standalone
+//! ```
+//!
+//! The ConfigMap holds the stage, and moves on when every node reports it. In `transition` a node
+//! has all databases, but clients cannot write to them. So "only database 0 has keys" stays true
+//! once it is observed there. Shards are added only after every node is in cluster mode (ADR 43).
+
+use std::borrow::Cow;
+
+use holdfast_wire::state::ClientMode::{self, Cluster, Standalone, Transition};
+use holdfast_wire::state::NodeState;
+
+use super::tls::directive;
+use super::topology::{Leader, Topology};
+use super::{Waiting, WaitingFor};
+use crate::facts::{Observed, PodFact};
+use crate::validate::ValidatedCluster;
+
+/// The spec to apply now, and what a change of the mode waits for.
+pub(crate) fn for_nodes<'a>(
+    cluster: &'a ValidatedCluster,
+    observed: &Observed,
+) -> (Cow<'a, ValidatedCluster>, Option<Waiting>) {
+    let (mode, wait) = next_stage(cluster.mode, observed);
+    if mode == Cluster && wait.is_none() {
+        return (Cow::Borrowed(cluster), None);
+    }
+    let service_pod = primary_beside_failed_pod(cluster, observed).filter(|_| mode != Cluster);
+    let now = ValidatedCluster { mode, service_pod, shards: 1, ..cluster.clone() };
+    let about = cluster.name.clone();
+    (Cow::Owned(now), wait.map(|(reason, message)| Waiting { reason, about, message }))
+}
+
+fn first_pod(observed: &Observed, test: impl Fn(&NodeState) -> bool) -> Option<&PodFact> {
+    observed.pods.iter().find(|pod| pod.view.state().is_some_and(&test))
+}
+
+/// The ConfigMap's stage. If that was deleted, the nodes' own.
+fn current_stage(target: ClientMode, observed: &Observed) -> ClientMode {
+    if observed.pods.is_empty() && !observed.carried.formed {
+        return target;
+    }
+    if directive(observed, "cluster-enabled").is_some() {
+        return ClientMode::named(directive(observed, "holdfast-mode").unwrap_or_default());
+    }
+    let mut states = observed.pods.iter().filter_map(|pod| pod.view.state());
+    states.next().map_or(target, |state| state.mode.unwrap_or_default())
+}
+
+fn next_stage(
+    target: ClientMode,
+    observed: &Observed,
+) -> (ClientMode, Option<(WaitingFor, String)>) {
+    let current = current_stage(target, observed);
+    let waiting = |mode, why: String| {
+        (mode, Some((WaitingFor::ModeChange, format!("changing spec.mode: {why}"))))
+    };
+    let has_one_shard = observed.stateful_sets.iter().all(|set| set.shard == 0)
+        && observed.pods.iter().all(|pod| pod.shard == 0);
+    let with_keys = first_pod(observed, |state| state.keys_in_other_databases > 0);
+    if let Some(pod) = with_keys.filter(|_| has_one_shard) {
+        let message = format!(
+            "spec.mode cannot become Cluster while databases other than 0 have keys; move or \
+             delete those keys (INFO keyspace on {} lists them), or set spec.mode back to \
+             Standalone",
+            pod.name
+        );
+        return (Standalone, (target == Cluster).then_some((WaitingFor::DatabasesInUse, message)));
+    }
+    let behind = first_pod(observed, |state| state.mode.unwrap_or_default() != current);
+    let behind = behind.map(|pod| match pod.view.state().map_or("", |state| &state.config_fault) {
+        "" => format!("waiting for {} to load its configuration", pod.name),
+        fault => format!("{} failed to change: {fault}", pod.name),
+    });
+    if current == target {
+        return behind.map_or((current, None), |why| waiting(current, why));
+    }
+    if let Some(pod) = first_pod(observed, |state| state.mode.is_none()) {
+        let message = format!(
+            "the node version of {} has no standalone mode; update the image first, with \
+             spec.image or kubectl holdfast restart",
+            pod.name
+        );
+        return (current, Some((WaitingFor::NodeTooOld, message)));
+    }
+    if current == Cluster && !has_one_shard {
+        return waiting(current, "waiting until the other shards are removed".to_owned());
+    }
+    // A pod without a process reads the ConfigMap when it starts.
+    let is_silent =
+        |pod: &&PodFact| pod.view.state().is_none() && !pod.container.running_id.is_empty();
+    let silent = observed.pods.iter().find(is_silent);
+    if let Some(why) = behind.or(silent.map(|pod| format!("waiting until {} responds", pod.name))) {
+        return waiting(current, why);
+    }
+    let next = if current == Transition { target } else { Transition };
+    waiting(next, format!("the nodes will enter the stage {}", next.as_str()))
+}
+
+/// The primary's pod, while Kubernetes still sends clients to a pod that has failed. It takes about
+/// a minute to notice a crashed Kubernetes node.
+fn primary_beside_failed_pod(cluster: &ValidatedCluster, observed: &Observed) -> Option<String> {
+    let topology = Topology::new(&cluster.name, observed.carried.cluster_id.as_ref()?, observed);
+    let has_failed = |pod: &PodFact| {
+        let mut failed = topology.heard.values().filter(|node| node.fail);
+        pod.ready && !pod.deleting && failed.any(|node| node.place == Some((0, pod.ordinal)))
+    };
+    let is_needed = observed.pods.iter().any(|pod| pod.view.state().is_none() && has_failed(pod));
+    match topology.leader(0) {
+        Leader::Member(leader) if is_needed && leader.is_serving_primary() && leader.pod.ready => {
+            Some(leader.pod.name.clone())
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,189 @@
+//! Arbiters and standalone mode. `model/arbiters.rs` and `model/mode.rs` check the invariants.
+
+use holdfast::plan::{Plan, Step, WaitingFor};
+use holdfast::report::{Outcome, report};
+use holdfast::resources::Kind;
+use holdfast_wire::slot::SLOTS;
+use holdfast_wire::state::ClientMode;
+use serde_json::{Value, json};
+
+use crate::model::World;
+use crate::script::plan_of;
+use crate::tls::{converge, step};
+
+fn created(spec: Value) -> World {
+    let mut world = World::new(spec);
+    world.spec["storage"] = json!({"size": "1Gi"});
+    world.spec["persistence"] = json!({"mode": "aof"});
+    world.arbiters.is_supported = true;
+    converge(&mut world);
+    world.write();
+    world
+}
+
+fn standalone() -> World {
+    created(json!({"shards": 1, "mode": "Standalone"}))
+}
+
+fn steps(world: &mut World, count: usize) -> Plan {
+    (0..count).map(|_| step(world)).last().unwrap()
+}
+
+fn condition(world: &mut World, name: &str) -> String {
+    let (plan, observed) = (plan_of(world), world.observe());
+    let outcome = Outcome::default();
+    let status = report(&world.object(), &world.cluster(), &observed, &plan, &outcome).status;
+    let found = status.conditions.into_iter().find(|found| found.type_ == name).unwrap();
+    format!("{} {}", found.status, found.reason)
+}
+
+fn waits_for(plan: &Plan, reason: WaitingFor) -> &str {
+    &plan.waiting_on.iter().find(|waiting| waiting.reason == reason).unwrap().message
+}
+
+fn arbiters_vote(world: &World) -> bool {
+    let (voters, pods) = (&world.arbiters.voters, &world.arbiters.pods);
+    !voters.is_changing()
+        && pods.values().filter(|pod| voters.newest().has_arbiter(pod.id)).count() == 3
+}
+
+#[test]
+fn only_new_clusters_with_replicas_and_fewer_than_three_shards_get_arbiters() {
+    for (spec, count, reason) in [
+        (json!({"shards": 1}), 3, "True ArbitersVote"),
+        (json!({"shards": 2}), 3, "True ArbitersVote"),
+        (json!({"shards": 3}), 0, "True ThreeShardsOrMore"),
+        (json!({"shards": 1, "replicasPerShard": 0}), 0, "False FewerThanThreeShards"),
+        (json!({"shards": 1, "arbiters": {"enabled": false}}), 0, "False FewerThanThreeShards"),
+    ] {
+        let mut world = created(spec);
+        assert_eq!(world.arbiters.pods.len(), count);
+        assert_eq!(condition(&mut world, "QuorumSize"), reason);
+    }
+}
+
+#[test]
+fn an_existing_cluster_gets_arbiters_only_on_request_and_with_nodes_that_support_them() {
+    let mut world = World::new(json!({"shards": 1}));
+    converge(&mut world);
+    (world.carried.arbiters_by_default, world.arbiters.is_supported) = (false, true);
+    assert_eq!(steps(&mut world, 5), Plan::default());
+    (world.spec["arbiters"], world.has_old_nodes) = (json!({"enabled": true}), true);
+    let plan = steps(&mut world, 5);
+    assert!(waits_for(&plan, WaitingFor::NodeTooOld).contains("update the image first"));
+    assert!(world.arbiters.pods.is_empty());
+    let pods = |world: &World| Vec::from_iter(world.pods.values().map(|pod| pod.uid.clone()));
+    let before = pods(&world);
+    world.has_old_nodes = false;
+    step(&mut world);
+    assert_eq!(condition(&mut world, "QuorumSize"), "False ArbitersPending");
+    converge(&mut world);
+    assert!(arbiters_vote(&world));
+    assert_eq!(pods(&world), before);
+}
+
+#[test]
+fn elections_are_possible_throughout_scaling_and_updates() {
+    let mut world = created(json!({"shards": 1}));
+    for (field, value) in [
+        ("shards", json!(3)),
+        ("shards", json!(2)),
+        ("image", json!({"tag": "2"})),
+        ("tls", json!({"secretName": "a"})),
+        ("tls", Value::Null),
+    ] {
+        world.spec[field] = value;
+        let is_done = (0..400).any(|_| {
+            let owners = world.nodes.values().filter(|node| !node.slots.is_empty()).count();
+            assert!(owners >= 3 || world.arbiters.voters.has_arbiters(), "{field}");
+            step(&mut world) == Plan::default()
+        });
+        assert!(is_done, "{field}");
+        assert_eq!(arbiters_vote(&world), world.spec["shards"] != 3);
+    }
+    assert_eq!(world.slots_with_their_key().len(), SLOTS);
+}
+
+#[test]
+fn the_arbiter_of_a_lost_kubernetes_node_is_replaced_and_later_moved_back() {
+    let mut world = created(json!({"shards": 1}));
+    assert_eq!(condition(&mut world, "MajorityAtRisk"), "False ArbitersSpread");
+    world.power_off("machine-2");
+    assert_eq!(condition(&mut world, "QuorumSize"), "False ArbitersPending");
+    steps(&mut world, 80);
+    assert!(arbiters_vote(&world));
+    assert_eq!(condition(&mut world, "MajorityAtRisk"), "True NodeHoldsMajority");
+    world.power_on("machine-2");
+    steps(&mut world, 150);
+    assert!(arbiters_vote(&world));
+    assert_eq!(condition(&mut world, "MajorityAtRisk"), "False ArbitersSpread");
+}
+
+#[test]
+fn a_hibernated_cluster_has_no_arbiters_and_wakes_with_new_ones() {
+    let mut world = standalone();
+    world.spec["hibernate"] = json!(true);
+    steps(&mut world, 60);
+    assert!(world.pods.is_empty() && world.arbiters.pods.is_empty());
+    world.spec["hibernate"] = json!(false);
+    converge(&mut world);
+    assert!(arbiters_vote(&world));
+    assert_eq!(world.slots_with_their_key().len(), SLOTS);
+    assert_eq!(world.written_mode(), Some(ClientMode::Standalone));
+}
+
+#[test]
+fn a_write_to_another_database_at_any_moment_stops_the_change_to_cluster_mode() {
+    let mut world = standalone();
+    (world.spec["mode"], world.spec["shards"]) = (json!("Cluster"), json!(2));
+    let mut accepted = 0;
+    while plan_of(&mut world) != Plan::default() {
+        // The write comes between the observation and the steps.
+        let (plan, mut racing) = (plan_of(&mut world), world.clone());
+        step(&mut world);
+        if racing.write_to_another_database() {
+            accepted += 1;
+            plan.steps.iter().for_each(|step| drop(racing.carry_out(step)));
+            let plan = steps(&mut racing, 12);
+            assert!(waits_for(&plan, WaitingFor::DatabasesInUse).contains("spec.mode"));
+            assert_eq!(racing.written_mode(), Some(ClientMode::Standalone));
+            racing.other_keys = 0;
+            converge(&mut racing);
+        }
+    }
+    assert!(accepted > 0);
+    assert_eq!((world.sets.len(), world.slots_with_their_key().len()), (2, SLOTS));
+}
+
+#[test]
+fn standalone_mode_begins_once_the_other_shards_are_gone_and_restarts_no_pod() {
+    let mut world = created(json!({"shards": 3}));
+    let uid = world.pods["cache-0-0"].uid.clone();
+    (world.spec["mode"], world.spec["shards"]) = (json!("Standalone"), json!(1));
+    converge(&mut world);
+    assert_eq!(world.written_mode(), Some(ClientMode::Standalone));
+    assert_eq!((world.slots_with_their_key().len(), &world.pods["cache-0-0"].uid), (SLOTS, &uid));
+    let replicas = (Kind::Service, "cache-replicas".to_owned());
+    assert!(world.objects.contains_key(&replicas));
+    world.spec["mode"] = json!("Cluster");
+    converge(&mut world);
+    assert!(!world.objects.contains_key(&replicas));
+}
+
+#[test]
+fn the_connection_secret_gets_a_password_only_after_every_node_has_it() {
+    let mut world = standalone();
+    world.passwords.insert("mine".to_owned(), "new".to_owned());
+    world.spec["auth"] = json!({"defaultUser": {"secretRef": {"name": "mine"}}});
+    let mut applied = 0;
+    for _ in 0..100 {
+        let mut pods = world.pods.values().filter(|pod| pod.node.is_some());
+        let have_it = pods.all(|pod| world.password_in(pod).as_deref() == Some("new"));
+        let plan = step(&mut world);
+        let applies = plan.steps.iter().any(|step| matches!(step, Step::ApplyConnection(_)));
+        assert!(have_it || !applies);
+        applied += usize::from(applies);
+    }
+    let secret = &world.objects[&(Kind::Secret, "cache-connection".to_owned())];
+    assert_eq!((applied, &secret["stringData"]["password"]), (1, &json!("new")));
+}
