@@ -16,9 +16,9 @@ pub mod open_files;
 pub mod renamed;
 pub mod secrets;
 
-use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use std::path::PathBuf;
 
+use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use renamed::Renamed;
 
 pub use holdfast_directives::{Directive, Kind, Name, TABLE, Value, When, kinds, table};
@@ -73,6 +73,9 @@ impl Default for Config {
         config
     }
 }
+
+/// Why standalone mode refuses a slot migration.
+pub(crate) const SLOTS_ARE_FIXED: &str = "slots cannot move unless holdfast-mode is cluster";
 
 impl Config {
     fn value(&self, name: Name) -> Option<&Value> {
@@ -180,12 +183,8 @@ impl Config {
         match self.client_mode() {
             _ if !self.cluster_enabled() => self.size(Name::Databases),
             ClientMode::Cluster => 1,
-            _ => self.standalone_databases(),
+            _ => self.size(Name::Databases).min(STANDALONE_DATABASES_MAX),
         }
-    }
-
-    pub(crate) fn standalone_databases(&self) -> usize {
-        self.size(Name::Databases).min(STANDALONE_DATABASES_MAX)
     }
 
     /// `save` as (seconds, changes) pairs.

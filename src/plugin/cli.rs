@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use super::{Output, PluginError, Session, api_error};
 use crate::api::RedisCluster;
-use crate::resources::CLIENT_PORT;
+use crate::resources::{CLIENT_PORT, READ_PORT};
 
 /// Opens a prompt or runs one command, on the named pod or else on a primary.
 pub(super) async fn open(
@@ -30,10 +30,14 @@ pub(super) async fn open(
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
     let pod = pods.get(pod_name).await.map_err(api_error(format!("read the Pod {pod_name}")))?;
     let ip = pod.status.and_then(|status| status.pod_ip).unwrap_or_default();
+    // In standalone mode, a replica's client port leads to the primary.
+    let endpoints = cluster.status.as_ref().and_then(|status| status.endpoints.as_ref());
+    let relays = endpoints.is_some_and(|all| !all.replicas.is_empty()) && leads != Some(pod_name);
     let mut client = if ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-        on_this_machine(session, &cluster, &ip).await?
+        on_this_machine(session, &cluster, &ip, if relays { READ_PORT } else { CLIENT_PORT })
+            .await?
     } else {
-        in_the_pod(session, pod_name)
+        in_the_pod(session, pod_name, relays)
     };
     let program = client.as_std().get_program().to_string_lossy().into_owned();
     client.args((session.output == Output::Json).then_some("--json"));
@@ -45,7 +49,7 @@ pub(super) async fn open(
     Err(PluginError::Order("the client exited with an error".to_owned()))
 }
 
-fn in_the_pod(session: &Session, pod: &str) -> Command {
+fn in_the_pod(session: &Session, pod: &str, by_read_port: bool) -> Command {
     let mut client = Command::new("kubectl");
     client.args(["exec", "--stdin", "--namespace", &session.namespace]);
     client.args(&session.kubectl_flags);
@@ -53,6 +57,7 @@ fn in_the_pod(session: &Session, pod: &str) -> Command {
         client.arg("--tty");
     }
     client.args([pod, "--container=node", "--", "/holdfast-node", "cli"]);
+    client.args(by_read_port.then_some("--read-port"));
     client
 }
 
@@ -60,6 +65,7 @@ async fn on_this_machine(
     session: &Session,
     cluster: &RedisCluster,
     ip: &str,
+    port: u16,
 ) -> Result<Command, PluginError> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     if cluster.spec.tls.as_ref().is_some_and(|tls| !tls.plaintext_port) {
@@ -71,7 +77,7 @@ async fn on_this_machine(
         return Err(PluginError::Order(why));
     }
     let mut client = Command::new("redis-cli");
-    client.args(["-c", "-h", ip, "-p", &CLIENT_PORT.to_string()]);
+    client.args(["-c", "-h", ip, "-p", &port.to_string()]);
     let user = &cluster.spec.auth.default_user;
     if user.no_password {
         client.env_remove("REDISCLI_AUTH");

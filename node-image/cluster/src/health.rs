@@ -20,6 +20,7 @@ const REJOIN_MS: (u64, u64) = (500, 5000);
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Health {
     pub(crate) ok: bool,
+    pub(crate) is_primary_gone: bool,
     /// The state has been ok in this incarnation, so clients may hold an older view.
     served: bool,
     minority_at: Option<Millis>,
@@ -42,6 +43,9 @@ impl Node {
 
     pub(crate) fn judge_health(&mut self) {
         let now = self.now;
+        let primary = self.primary.and_then(|id| self.peers.get(&id));
+        let is_gone = primary.is_some_and(|peer| self.is_gone(peer));
+        self.reroute |= std::mem::replace(&mut self.health.is_primary_gone, is_gone) != is_gone;
         let gone = self.peers.iter().filter(|(_, peer)| self.is_gone(peer));
         let owners_gone = gone.filter(|(id, _)| self.slots.has_slots(**id)).count();
         let mut voters = self.other_voters();

@@ -133,6 +133,8 @@ pub struct SlotMap {
     pub lame: bool,
     /// This node's primary restarted without its data: do not sync from it.
     pub primary_lame: bool,
+    /// This node does not reach its primary, whether or not the voters do.
+    pub is_primary_unreachable: bool,
     /// The cluster's state is `ok`.
     pub ok: bool,
     /// Every known node that is no longer in handshake, sorted by id.
@@ -154,6 +156,7 @@ impl SlotMap {
             my_primary: None,
             lame: false,
             primary_lame: false,
+            is_primary_unreachable: false,
             ok: false,
             nodes: Vec::new(),
             owners: vec![0; usize::from(SLOTS)].into_boxed_slice(),

@@ -95,6 +95,7 @@ impl Node {
         map.lame = self.lame;
         map.primary_lame =
             self.primary.and_then(|id| self.peers.get(&id)).is_some_and(|peer| peer.lame);
+        map.is_primary_unreachable = self.health.is_primary_gone;
         map.ok = self.health.ok;
         if self.is_primary() {
             map.migrating.clone_from(&self.migrating);

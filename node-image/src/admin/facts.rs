@@ -1,6 +1,6 @@
 //! Collects the data for the HTTP endpoints from the counters that other threads publish.
 
-use holdfast_wire::state::{BootState, NodeRole, NodeState};
+use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
 use super::{Facts, Health};
 use crate::base::clock::unix_ms;
@@ -60,6 +60,13 @@ pub(super) fn of(shared: &Shared) -> Facts {
     }
 }
 
+/// In standalone mode, a replica that does not reach its primary must get no clients. Its link
+/// stays up until `repl-timeout`.
+fn cannot_relay(state: &NodeState) -> bool {
+    state.mode.unwrap_or_default() != ClientMode::Cluster
+        && state.peers.iter().any(|peer| peer.pfail && peer.node_id == state.primary_id)
+}
+
 fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
     let cluster_enabled = shared.config.load().cluster_enabled();
     let idle = |tick_ms: u64| if tick_ms == 0 { 0 } else { now_ms.saturating_sub(tick_ms) };
@@ -80,7 +87,7 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
         arbiter_votes: state.voting.as_ref().filter(|voting| voting.is_arbiter).map(|voting| {
             state.node_id.parse().is_ok_and(|id| voting.voters.oldest().has_arbiter(id))
         }),
-        replica_in_sync: shared.stats.link_up.get() != 0,
+        replica_in_sync: shared.stats.link_up.get() != 0 && !cannot_relay(state),
         bus_idle_ms: if cluster_enabled { idle(shared.bus.tick_ms()) } else { 0 },
         core_idle_ms: idle(core_tick_ms),
         disk_fault: shared.stats.disk.fault(),

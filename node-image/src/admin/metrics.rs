@@ -150,10 +150,14 @@ impl Facts {
     }
 
     fn keyspace(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {
-        let db = || [("db", "db0".to_owned())];
-        sheet.labelled("redis_db_keys", "Keys in the database", [(db(), self.keys)])?;
-        // This count is up to a second older, and dashboards subtract it from the other.
-        let expiring = [(db(), self.report.expiring_keys.min(self.keys))];
+        // The report is up to a second older, and dashboards subtract one count from the other.
+        let others = self.report.other_databases.iter().copied();
+        let keys = self.keys.saturating_sub(others.clone().map(|(_, [keys, _])| keys).sum());
+        let all = [(0, [keys, self.report.expiring_keys.min(keys)])].into_iter().chain(others);
+        let label = |db| [("db", format!("db{db}"))];
+        let keys = all.clone().map(|(db, [keys, _])| (label(db), keys));
+        sheet.labelled("redis_db_keys", "Keys in the database", keys)?;
+        let expiring = all.map(|(db, [_, expiring])| (label(db), expiring));
         sheet.labelled("redis_db_keys_expiring", "Keys with an expiry time", expiring)?;
         sheet.counter("redis_keyspace_hits", "Key lookups that found the key", self.hits)?;
         sheet.counter(

@@ -18,9 +18,11 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::base::reply_text;
 use crate::config::{Config, Name, TABLE, file};
+use crate::net::listen::read_port;
 use crate::net::tls::{Tls, TlsError, is_wanted, server_name};
 
-const USAGE: &str = "Usage: holdfast-node cli [--json] [--config FILE] [COMMAND [ARG ...]]";
+const USAGE: &str =
+    "Usage: holdfast-node cli [--read-port] [--json] [--config FILE] [COMMAND [ARG ...]]";
 
 /// Where the operator puts the configuration.
 const CONFIG_FILE: &str = "/etc/holdfast/holdfast.conf";
@@ -86,6 +88,8 @@ pub fn run(args: &[String]) -> Option<ExitCode> {
 
 /// True when no command was answered with an error.
 fn talk(args: &[String]) -> Result<bool, CliError> {
+    let by_read_port = args.first().is_some_and(|option| option == "--read-port");
+    let args = args.get(usize::from(by_read_port)..).unwrap_or_default();
     let as_json = args.first().is_some_and(|option| option == "--json");
     let (path, words) = match args.get(usize::from(as_json)..).unwrap_or_default() {
         [option, path, words @ ..] if option == "--config" => (path.as_str(), words),
@@ -100,7 +104,7 @@ fn talk(args: &[String]) -> Result<bool, CliError> {
         args.extend(["--requirepass-file", &file, "--masterauth-file", &file].map(str::to_owned));
     }
     let config = super::read_config(&args)?;
-    let mut nodes = Nodes::new(config)?;
+    let mut nodes = Nodes::new(config, by_read_port)?;
     if words.is_empty() {
         return prompt(&mut nodes, as_json);
     }
@@ -227,7 +231,7 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn new(mut config: Config) -> Result<Self, CliError> {
+    fn new(mut config: Config, by_read_port: bool) -> Result<Self, CliError> {
         let client = |config: &Config| {
             let tls = Tls::default();
             tls.apply(config)?;
@@ -246,7 +250,12 @@ impl Nodes {
             }
             tls_here = client(&config)?;
         }
-        let own = format!("127.0.0.1:{}", if is_secured { secured } else { plain });
+        let port = match read_port(&config, is_secured) {
+            port @ 1.. if by_read_port => port.into(),
+            _ if is_secured => secured,
+            _ => plain,
+        };
+        let own = format!("127.0.0.1:{port}");
         let password = config.text(Name::Requirepass).to_owned();
         let open = HashMap::new();
         Ok(Self { at: own.clone(), own, open, password, tls_here, tls_elsewhere })

@@ -2,10 +2,12 @@
 
 use holdfast_cluster::Event;
 use holdfast_wire::resp::ReplyBuf;
+use holdfast_wire::state::ClientMode;
 use mio::Token;
 
 use super::control::request::ControlCommand;
 use super::event_loop::Bus;
+use crate::config::SLOTS_ARE_FIXED;
 use crate::disk::ToDisk;
 use crate::messages::bus::{Asker, FromBus};
 
@@ -21,6 +23,9 @@ impl Bus {
     pub(super) fn read_on(&mut self, connection: u64) {
         let Some(order) = self.controls.next_order(connection) else { return };
         let asker = Asker::Control(connection);
+        if order.moves_slots() && self.shared.config.load().client_mode() != ClientMode::Cluster {
+            return self.reply(asker, Err(format!("ERR {SLOTS_ARE_FIXED}")));
+        }
         match order {
             ControlCommand::Ping => {
                 self.reply(asker, Ok(Box::new(|out: &mut ReplyBuf| out.simple("PONG"))));

@@ -9,6 +9,7 @@ mod slot_stats;
 
 use std::sync::mpsc;
 
+use holdfast_cluster::ClusterCommand;
 use holdfast_cluster::command::{ParseError, parse};
 use holdfast_wire::slot::{Slot, key_slot};
 
@@ -264,8 +265,13 @@ fn must_be_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
 
 /// Forwards a subcommand to the cluster state machine on the bus thread.
 fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
-    must_be_cluster(ctx)?;
-    let command = parse(args.get(1..).unwrap_or_default()).map_err(|error| match error {
+    let command = parse(args.get(1..).unwrap_or_default());
+    // Standalone mode needs these two for a manual recovery.
+    let recovers = matches!(command, Ok(ClusterCommand::Failover(_) | ClusterCommand::Forget(_)));
+    if !(recovers && ctx.core.is_cluster()) {
+        must_be_cluster(ctx)?;
+    }
+    let command = command.map_err(|error| match error {
         ParseError::Arity(name) => CommandError::wrong_arity(&format!("cluster|{name}")),
         error => CommandError::text(error.to_string()),
     })?;

@@ -277,10 +277,10 @@ fn echo(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn select(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let number = i64::from(integer_32(args.get(1).copied().unwrap_or_default())?);
-    if number != 0 && !ctx.core.open_databases(ctx.client) {
+    if number != 0 && !ctx.core.allows_databases(ctx.client) {
         return Err(CommandError::new("ERR SELECT is not allowed in cluster mode"));
     }
-    let db = database(ctx.core, number)?;
+    let db = database(ctx, number)?;
     if let Some(client) = ctx.core.clients.get_mut(ctx.client) {
         client.db = db;
     }
@@ -289,8 +289,8 @@ fn select(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 /// The database of that number.
-pub(super) fn database(core: &Core, number: i64) -> Result<usize, CommandError> {
-    let db = usize::try_from(number).ok().filter(|db| *db < core.store.config().databases);
+pub(super) fn database(ctx: &mut Ctx<'_>, number: i64) -> Result<usize, CommandError> {
+    let db = usize::try_from(number).ok().filter(|db| ctx.core.open_database(ctx.client, *db));
     db.ok_or(CommandError::new("ERR DB index is out of range"))
 }
 

@@ -249,10 +249,10 @@ fn sunsubscribe(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     leave(ctx, args, Kind::Shard)
 }
 
-/// Forwards the message to other nodes: over the bus in a cluster, otherwise by replication.
+/// Forwards the message to other nodes: over the bus in cluster mode, otherwise by replication.
 fn carry(ctx: &mut Ctx<'_>, args: &[&[u8]], sharded: bool) -> Result<(), CommandError> {
     let [_, channel, message] = args else { return Err(CommandError::SYNTAX) };
-    if !ctx.core.is_cluster() {
+    if !ctx.core.is_sharded() {
         ctx.core.record_message(ctx.origin, ctx.db, args);
         return Ok(());
     }

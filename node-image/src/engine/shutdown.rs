@@ -123,6 +123,8 @@ pub struct Shutdown {
     how: ShutdownOptions,
     /// A signal that was received but not yet handled.
     signalled: Option<ShutdownOptions>,
+    /// When to handle it.
+    signal_due_ms: i64,
     /// A SHUTDOWN received in this turn.
     ordered: Option<ShutdownOptions>,
     /// Clients that sent SHUTDOWN. They get a reply only if the shutdown is cancelled.
@@ -162,7 +164,11 @@ impl Shutdown {
 /// Records SIGTERM or SIGINT. It is handled at the end of the turn, or when a paused cron resumes.
 pub fn on_signal(core: &mut Core, is_interrupt: bool) {
     let name = if is_interrupt { Name::ShutdownOnSigint } else { Name::ShutdownOnSigterm };
-    core.shutdown.signalled = Some(ShutdownOptions::by_signal(core, name));
+    let how = ShutdownOptions::by_signal(core, name);
+    // Relayed clients reconnect at once. The Service must have dropped this pod by then.
+    let lingers = core.standalone.relayed() > 0 && !how.now;
+    core.shutdown.signal_due_ms = if lingers { core.now_ms + REDIRECT_MS } else { 0 };
+    core.shutdown.signalled = Some(how);
 }
 
 /// Handles SHUTDOWN. On exit the connection closes without a reply. If the shutdown is cancelled,
@@ -184,6 +190,7 @@ fn obey(core: &mut Core) {
         }
     }
     if !core.cron_paused
+        && core.now_ms >= core.shutdown.signal_due_ms
         && let Some(how) = core.shutdown.signalled.take()
         && !core.shutdown.is_under_way()
     {
@@ -322,7 +329,8 @@ pub fn on_turn(core: &mut Core) {
         }
         Phase::Redirecting { until_ms } => {
             let nobody = !core.clients.iter().any(|client| client.kind == ClientKind::Normal);
-            if nobody || core.now_ms >= *until_ms {
+            // In standalone mode the clients were disconnected, and are about to come back.
+            if nobody && !core.standalone.is_on() || core.now_ms >= *until_ms {
                 flush(core);
             }
         }

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! When the primary changes, it and the replicas close these connections, and clients reconnect.
-//! Connections to `read-port` are always served locally, and stay open.
+//! Connections to `read-port` are always served locally, and survive a change of role.
 //!
 //! Slots never move in this mode: an effect carries only its first key's slot.
 
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot};
-use holdfast_wire::state::ClientMode;
+use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 use mio::net::TcpStream;
 
 use crate::config::Config;
@@ -29,8 +29,6 @@ use crate::engine::dispatch;
 use crate::engine::persistence::save;
 use crate::messages::reply::CommandError;
 use crate::net::relay::{DRAIN_TIMEOUT, Relay};
-
-pub(crate) const SLOTS_ARE_FIXED: &str = "slots cannot move unless holdfast-mode is cluster";
 
 /// Client libraries retry after LOADING, unlike after CLUSTERDOWN or MASTERDOWN.
 const UNAVAILABLE: CommandError =
@@ -64,6 +62,11 @@ impl Standalone {
         self.mode != ClientMode::Cluster
     }
 
+    /// True if requests that use data must be refused.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.is_on() && !self.serves
+    }
+
     /// The number of relayed connections.
     pub(crate) fn relayed(&self) -> usize {
         self.relay.as_ref().map_or(0, Relay::len)
@@ -93,14 +96,25 @@ impl Core {
         self.is_cluster() && !self.standalone.is_on()
     }
 
-    /// True if a client may use databases other than 0. The stream and the loader always may, and
-    /// get them now: what they replay can be older than the change to cluster mode.
-    pub(crate) fn open_databases(&mut self, id: ClientId) -> bool {
-        let is_replay = self.clients.get(id).is_some_and(|client| client.kind.is_own());
-        if is_replay && self.is_cluster() {
-            self.store.grow(self.config.standalone_databases());
+    /// True if a client may use databases other than 0. The stream and the loader always may: what
+    /// they replay can be older than the change to cluster mode.
+    pub(crate) fn allows_databases(&self, id: ClientId) -> bool {
+        !self.is_cluster() || self.standalone.mode == ClientMode::Standalone || self.replays(id)
+    }
+
+    /// True if a database exists for this client. The nodes of a shard may differ in `databases`,
+    /// so a replay adds those that it needs. Clients can use such a database while it has keys.
+    pub(crate) fn open_database(&mut self, id: ClientId, db: usize) -> bool {
+        if self.is_cluster() && self.replays(id) && db < STANDALONE_DATABASES_MAX {
+            self.store.grow(db + 1);
+            return true;
         }
-        is_replay || !self.is_cluster() || self.standalone.mode == ClientMode::Standalone
+        db < self.store.config().databases
+            && (db < self.config.databases() || self.store.len(db) > 0)
+    }
+
+    fn replays(&self, id: ClientId) -> bool {
+        self.clients.get(id).is_some_and(|client| client.kind.is_own())
     }
 }
 
@@ -182,7 +196,7 @@ pub(crate) fn on_config(core: &mut Core) {
         return;
     }
     core.store.grow(core.config.databases());
-    if mode == ClientMode::Cluster && !core.config.save_points().is_empty() {
+    if before == ClientMode::Standalone && !core.config.save_points().is_empty() {
         // The last snapshot may have keys in other databases, and could not be loaded.
         save::soon(core);
     }
@@ -197,7 +211,9 @@ pub(crate) fn on_routing(core: &mut Core) {
     let (routing, is_on) = (&core.routing, core.standalone.is_on());
     let is_up = is_on && routing.ok;
     let serves = is_up && !routing.lame && routing.slots_of(routing.my_id).len() == SLOTS;
-    let has_failed = |id: &NodeId| routing.node(*id).is_none_or(|node| node.failed);
+    let has_failed = |id: &NodeId| {
+        routing.is_primary_unreachable || routing.node(*id).is_none_or(|node| node.failed)
+    };
     let primary = routing.my_primary.filter(|id| is_up && !has_failed(id));
     let former = std::mem::replace(&mut core.standalone.primary, primary);
     if let (Some(former), Some(relay)) = (former, &core.standalone.relay)
@@ -207,6 +223,14 @@ pub(crate) fn on_routing(core: &mut Core) {
     }
     if std::mem::replace(&mut core.standalone.serves, serves) && !serves {
         dismiss(core, |client| !client.is_reader);
+    }
+}
+
+/// Closes the connections that this node accepted while it had no primary, once it has one. They
+/// answer PING, so a connection pool would keep them.
+pub(crate) fn dismiss_stranded(core: &mut Core) {
+    if [false, true].into_iter().any(|secured| primary_address(core, secured).is_some()) {
+        dismiss(core, |client| !client.is_reader && !client.is_local());
     }
 }
 

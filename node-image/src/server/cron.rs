@@ -43,6 +43,7 @@ impl EventLoop {
         expire_keys(core, hz);
         if self.ticks.is_multiple_of(u64::try_from(hz).unwrap_or(10)) {
             cut_silent_clients(core);
+            standalone::dismiss_stranded(core);
             publish_report(core);
             self.to_accept = true;
         }
@@ -157,11 +158,13 @@ fn publish_report(core: &Core) {
         rejected: count.rejected,
         failed: count.failed,
     });
-    let databases = 0..core.store.config().databases;
+    let others = (1..core.store.config().databases).filter(|db| core.store.len(*db) > 0);
+    let counts = |db| [core.store.len(db), core.store.expiring(db)].map(|count| count as u64);
     core.shared.report.store(Arc::new(Report {
         commands: commands.collect(),
         info,
-        expiring_keys: databases.map(|db| core.store.expiring(db) as u64).sum(),
+        expiring_keys: core.store.expiring(0) as u64,
+        other_databases: others.map(|db| (db, counts(db))).collect(),
         memory_limit_bytes: core.memory.resident.limit().map(|bytes| bytes as u64),
     }));
 }

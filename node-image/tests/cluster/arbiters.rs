@@ -74,8 +74,8 @@ fn clients_do_not_see_arbiters_and_cannot_use_them() {
     }
     assert_eq!(node.info("cluster_known_nodes"), "2");
     assert!(arbiter.open().read().unwrap().contains("serves no clients"));
-    assert!(cluster.nodes[1].ask(&format!("CLUSTER REPLICATE {id}")).starts_with("ERR"));
-    assert!(node.ask("HOLDFAST VOTERS PRIMARIES").starts_with("ERR"));
+    assert!(cluster.nodes[1].ask(&format!("CLUSTER REPLICATE {id}")).starts_with("-ERR"));
+    assert!(node.ask("HOLDFAST VOTERS PRIMARIES").starts_with("-ERR"));
 }
 
 #[test]
@@ -86,4 +86,28 @@ fn new_arbiters_take_over_after_all_were_lost() {
     eventually("the lease is missing", || primary.info("holdfast_lease") == "missing");
     let _arbiters = add_arbiters(&cluster);
     accepts_writes(primary);
+}
+
+#[test]
+fn a_primary_that_was_forgotten_with_its_arbiters_acknowledges_nothing_and_can_rejoin() {
+    let mut cluster = Cluster::create(1, 1, &["--appendonly", "yes"]);
+    let arbiters = add_arbiters(&cluster);
+    let [old, new] = &mut cluster.nodes[..] else { unreachable!() };
+    accepts_writes(old);
+    let forget = format!("CLUSTER FORGET {}", old.state().node_id);
+    drop(arbiters);
+    old.kill();
+    for command in ["CLUSTER FAILOVER TAKEOVER", &forget, "HOLDFAST VOTERS PRIMARIES"] {
+        assert_eq!(new.control().text(command), "OK");
+    }
+    accepts_writes(new);
+    old.restart();
+    // Longer than a restarted primary waits before it serves.
+    for _ in 0..30 {
+        assert_ne!(old.ask("SET {bar}key stale"), "OK");
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+    let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", old.port, old.bus_port);
+    assert_eq!(new.control().text(&meet), "OK");
+    eventually("it replicates", || old.state().link_up);
 }

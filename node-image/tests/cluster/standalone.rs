@@ -62,7 +62,7 @@ fn both_nodes_serve_several_slots_and_databases_as_a_plain_server() {
                 ("EVAL return(redis.call('del','a','c')) 0", "2"),
             ],
         );
-        assert!(client.text("SELECT 16").starts_with("ERR"));
+        assert!(client.text("SELECT 16").starts_with("-ERR"));
         assert!(client.text("CLUSTER SLOTS").contains("cluster support disabled"));
         let info = client.text("INFO");
         let told = ["redis_mode", "cluster_enabled", "role"].map(|name| field(&info, name));
@@ -130,7 +130,7 @@ fn without_a_primary_a_request_is_refused_and_the_rest_of_its_batch_does_not_run
     eventually("the replica has noticed", || !cluster.nodes[1].state().link_up);
     let mut client = cluster.nodes[1].open();
     client.write(b"GET a\r\nPING\r\n").unwrap();
-    assert!(client.read().unwrap().starts_with("LOADING"));
+    assert!(client.read().unwrap().starts_with("-LOADING"));
     assert!(client.read().is_err());
     assert_eq!(connect(ports[1]).unwrap().text("GET a"), "1");
 }
@@ -145,7 +145,7 @@ fn cluster_mode_is_refused_while_another_database_has_keys_and_then_survives_a_r
     run(&mut client, &[("MOVE moved 0", "1"), ("WAIT 1 0", "1")]);
     assert_eq!(set(primary, "holdfast-mode transition"), "OK");
     assert!(client.read().is_err());
-    assert!(primary.ask("SELECT 5").starts_with("ERR"));
+    assert!(primary.ask("SELECT 5").starts_with("-ERR"));
     let mut replica = connect(ports[1]).unwrap();
     let _ = replica.text("CONFIG SET holdfast-mode cluster");
     // Its append-only file still has the commands for database 5.
@@ -155,7 +155,7 @@ fn cluster_mode_is_refused_while_another_database_has_keys_and_then_survives_a_r
     let primary = &mut cluster.nodes[0];
     primary.restart();
     eventually("it serves", || primary.ask("GET moved") == "2");
-    assert!(primary.ask("MGET kept moved").starts_with("CROSSSLOT"));
+    assert!(primary.ask("MGET kept moved").starts_with("-CROSSSLOT"));
 }
 
 #[test]
@@ -167,4 +167,60 @@ fn standalone_mode_is_refused_with_two_shards_and_slots_cannot_leave_it() {
     let target = cluster.nodes[1].state().node_id;
     let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 1 NODE {target}");
     assert!(cluster.nodes[0].control().text(&command).contains("slots cannot move"));
+}
+
+#[test]
+fn a_replica_with_fewer_databases_keeps_each_key_in_its_own() {
+    let (mut cluster, _) = shard(&[]);
+    let mut client = cluster.nodes[0].open();
+    run(&mut client, &[("SET kept 0", "OK"), ("SELECT 6", "OK"), ("SET synced 6", "OK")]);
+    cluster.nodes[1].kill();
+    cluster.nodes[1].add_args(&["--databases", "4"]);
+    cluster.nodes[1].restart();
+    wait_ok(&cluster);
+    run(&mut client, &[("SELECT 9", "OK"), ("SET a 9", "OK"), ("MOVE a 12", "1")]);
+    run(&mut client, &[("FLUSHDB", "OK"), ("WAIT 1 0", "1")]);
+    let new = &cluster.nodes[1];
+    assert_eq!(new.control().text("CLUSTER FAILOVER"), "OK");
+    eventually("it is the primary", || new.state().primary_id.is_empty());
+    wait_ok(&cluster);
+    let mut client = new.open();
+    run(&mut client, &[("GET kept", "0"), ("SELECT 6", "OK"), ("GET synced", "6")]);
+    run(&mut client, &[("SELECT 12", "OK"), ("GET a", "9")]);
+    assert_eq!(client.text("SELECT 9"), "-ERR DB index is out of range");
+}
+
+#[test]
+fn no_connection_is_left_on_a_replica_whose_primary_was_unreachable() {
+    let (cluster, _) = shard(&["--cluster-replica-no-failover", "yes"]);
+    let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
+    primary.signal("STOP");
+    eventually("the replica has noticed", || !replica.state().cluster_ok);
+    let (mut pooled, mut subscriber) = (replica.open(), replica.open());
+    assert_eq!(pooled.text("PING"), "PONG");
+    assert!(subscriber.text("SUBSCRIBE news").starts_with("-LOADING"));
+    primary.signal("CONT");
+    eventually("it is closed", || pooled.text("PING") != "PONG");
+}
+
+#[test]
+fn the_read_port_gets_messages_and_allows_a_manual_takeover() {
+    let (mut cluster, ports) = shard(&[]);
+    let mut subscriber = connect(ports[1]).unwrap();
+    assert!(subscriber.text("SUBSCRIBE news").contains("subscribe"));
+    assert_eq!(cluster.nodes[0].ask("PUBLISH news hello"), "0");
+    assert!(subscriber.read().unwrap().contains("hello"));
+    cluster.nodes[0].kill();
+    assert_eq!(connect(ports[1]).unwrap().text("CLUSTER FAILOVER TAKEOVER"), "OK");
+    eventually("it serves", || cluster.nodes[1].ask("SET a 1") == "OK");
+}
+
+#[test]
+fn a_terminating_primary_relays_the_clients_that_reconnect_to_it() {
+    let (cluster, _) = shard(&[]);
+    let mut client = cluster.nodes[0].open();
+    run(&mut client, &[("SET a 1", "OK"), ("WAIT 1 0", "1")]);
+    cluster.nodes[0].signal("TERM");
+    assert!(client.read().is_err());
+    assert_eq!(cluster.nodes[0].ask("INCR a"), "2");
 }

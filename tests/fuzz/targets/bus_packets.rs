@@ -10,6 +10,7 @@ use holdfast_cluster::{Config, Event, LinkId, Millis, Node};
 use holdfast_wire::bus::{Body, Holdfast, decode, encode, lease, light, outcome};
 use holdfast_wire::id::{ClusterId, NodeId};
 use holdfast_wire::slot::SlotSet;
+use holdfast_wire::voters::{Announcement, SETS_MAX, Voters, arbiters};
 use libfuzzer_sys::fuzz_target;
 
 /// This node, its replica, and another shard; the fifth is nobody.
@@ -52,10 +53,13 @@ struct Said {
 
 const CLUSTER: &str = IDS[0];
 
+fn id(n: u8) -> NodeId {
+    IDS[usize::from(n) % IDS.len()].parse().expect("an id")
+}
+
 /// One of the frames that only our own kind knows, or else a published one.
 fn any_frame(said: &Said, now: Millis) -> Vec<u8> {
     use lease::Step::{Ask, Grant, Here, Know, Release};
-    let id = |n: u8| IDS[usize::from(n) % IDS.len()].parse::<NodeId>().expect("an id");
     let (sender, step) = (id(said.sender), usize::from(said.counts.0));
     match said.kind % 16 {
         12 => lease::encode(&lease::Lease {
@@ -99,6 +103,14 @@ fn with_cluster_id(said: &Said) -> Vec<u8> {
         let (lame, take_over, leases) = (bit(1), bit(2), !bit(3));
         beat.extensions.holdfast =
             Some(Holdfast { cluster, lame, take_over, leases, ..Holdfast::default() });
+        let three =
+            |first: u8| arbiters([0, 1, 2].map(|n| id(first % 8 + n))).filter(|_| first < 192);
+        let mut voters = Voters::default();
+        for byte in said.body.iter().take(SETS_MAX - 1) {
+            voters = if *byte == 0 { voters.completed() } else { voters.changing_to(three(*byte)) };
+        }
+        beat.extensions.voters =
+            (!bit(4)).then_some(Announcement { voters, is_stored: bit(5), is_confirmed: bit(6) });
     }
     encode(&packet)
 }
@@ -197,8 +209,8 @@ impl World {
 
 fuzz_target!(|packets: Vec<Said>| {
     let has_id = packets.len() % 2 == 1;
-    let config =
-        Config { cluster_id: CLUSTER.parse().ok().filter(|_| has_id), ..Config::default() };
+    let cluster_id = CLUSTER.parse().ok().filter(|_| has_id);
+    let config = Config { cluster_id, arbiter: packets.len() % 5 == 4, ..Config::default() };
     let mut world = World::new(config.clone());
     for said in packets.iter().take(24) {
         let link = world.links[usize::from(said.link) % world.links.len()];

@@ -341,11 +341,10 @@ impl World {
     pub fn command(&mut self, host: HostId, command: ClusterCommand) -> Result<Reply, String> {
         let text = format!("{command:?}");
         let token = self.tell(host, command)?;
-        // The reply also waits for a failed write of nodes.conf, which is retried after a second.
-        let retry_at = self.hosts[host].disk_fails_until + 1200;
         self.run_until(self.now + 100)?;
         if !self.answers.contains_key(&token) {
-            self.run_until(self.now.max(retry_at))?;
+            // The reply also waits for a failed write of nodes.conf, retried after a second.
+            self.run_until(self.now.max(self.hosts[host].disk_fails_until) + 1200)?;
         }
         let answer = self.answers.remove(&token);
         let answer = answer.ok_or_else(|| format!("host {host} did not answer {text}"))?;

@@ -76,6 +76,8 @@ impl Server {
     /// Waits until it has loaded its data (true) or has exited (false).
     pub fn is_ready_or_gone(&mut self) -> bool {
         until("the server answers or exits", || match self.try_ask(&["DBSIZE"]) {
+            // In standalone mode, a node without a primary answers with this code too.
+            Some(reply) if reply.starts_with("-LOADING No primary") => Some(true),
             Some(reply) => (!reply.starts_with("-LOADING")).then_some(true),
             None => (!self.is_running()).then_some(false),
         })

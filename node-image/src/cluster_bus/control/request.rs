@@ -64,6 +64,19 @@ pub(crate) enum ControlCommand {
 }
 
 impl ControlCommand {
+    /// True if it would give slots or their keys to another node.
+    pub(crate) fn moves_slots(&self) -> bool {
+        match self {
+            Self::Cluster(ClusterCommand::SetSlots { change, .. }) => {
+                matches!(change, SlotChange::Migrating(_) | SlotChange::Importing(_))
+            }
+            Self::Migration(command) => {
+                matches!(command, migration::MigrationCommand::Start(_))
+            }
+            other => matches!(other, Self::MoveKeys { .. }),
+        }
+    }
+
     /// True for mutating commands, which a deposed operator must not run.
     pub(crate) fn changes_something(&self) -> bool {
         use ClusterCommand::{

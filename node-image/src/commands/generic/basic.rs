@@ -107,14 +107,14 @@ pub(super) fn renamenx(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     DONE
 }
 
-fn database(ctx: &Ctx<'_>, arg: &[u8]) -> Result<usize, CommandError> {
-    connection::database(ctx.core, i64::from(integer_32(arg)?))
+fn database(ctx: &mut Ctx<'_>, arg: &[u8]) -> Result<usize, CommandError> {
+    connection::database(ctx, i64::from(integer_32(arg)?))
 }
 
 /// `MOVE key db`
 pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
-    if !ctx.core.open_databases(ctx.client) {
+    if !ctx.core.allows_databases(ctx.client) {
         return Err(CommandError::new("ERR MOVE is not allowed in cluster mode"));
     }
     let target = database(ctx, args[2])?;
@@ -139,18 +139,14 @@ pub(super) fn move_key(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `SWAPDB db db`
 pub(super) fn swapdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    if !ctx.core.open_databases(ctx.client) {
+    if !ctx.core.allows_databases(ctx.client) {
         return Err(CommandError::new("ERR SWAPDB is not allowed in cluster mode"));
     }
     let number =
         |arg, text| i32::try_from(integer_or(arg, text)?).map_err(|_| CommandError::new(text));
     let left = number(args[1], "ERR invalid first DB index")?;
     let right = number(args[2], "ERR invalid second DB index")?;
-    let count = ctx.core.store.config().databases as i64;
-    if [left, right].iter().any(|db| !(0..count).contains(&i64::from(*db))) {
-        return Err(CommandError::new("ERR DB index is out of range"));
-    }
-    let dbs = [left as usize, right as usize];
+    let dbs = [connection::database(ctx, left.into())?, connection::database(ctx, right.into())?];
     if left != right {
         // A watched key was touched when it was there before, or is there now.
         for db in dbs {
@@ -178,14 +174,13 @@ pub(super) fn copy(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             replace = true;
         } else if is_word(arg, "DB") && at + 1 < args.len() {
             at += 1;
-            ctx.core.open_databases(ctx.client);
             target_db = database(ctx, args[at])?;
         } else {
             return Err(CommandError::SYNTAX);
         }
         at += 1;
     }
-    if (db != 0 || target_db != 0) && !ctx.core.open_databases(ctx.client) {
+    if (db != 0 || target_db != 0) && !ctx.core.allows_databases(ctx.client) {
         return Err(CommandError::new(
             "ERR Copying to another database is not allowed in cluster mode",
         ));

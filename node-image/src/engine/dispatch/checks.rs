@@ -257,7 +257,7 @@ fn route(
         return redirect(core, client, some_have).map_or(Ok(None), Err);
     }
     if core.standalone.is_on() && !client.kind.is_own() {
-        let data = Flags::WRITE.and(Flags::READONLY).and(Flags::MAY_REPLICATE);
+        let data = Flags::WRITE.and(Flags::READONLY).and(Flags::MAY_REPLICATE).and(Flags::PUBSUB);
         let uses_data = some_have.0 & data.0 != 0 || !command.keys.is_empty();
         let refusal = uses_data.then(|| standalone::refusal(core, id, some_have.has(Flags::WRITE)));
         return refusal.flatten().map_or(Ok(None), Err);

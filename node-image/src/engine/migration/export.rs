@@ -236,7 +236,7 @@ pub(super) fn begin(
         return Err("this node became a replica".to_owned());
     }
     if core.standalone.is_on() {
-        return Err(crate::engine::standalone::SLOTS_ARE_FIXED.to_owned());
+        return Err(crate::config::SLOTS_ARE_FIXED.to_owned());
     }
     let me = core.routing.my_id;
     if slots.iter().any(|slot| core.routing.owner(slot).is_none_or(|owner| owner.id != me)) {

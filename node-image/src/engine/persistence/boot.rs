@@ -232,10 +232,7 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
     match loaded {
         Loaded::Entry { db, key, value, expires_at_ms, usage } => {
             let db = db as usize;
-            if db >= core.store.config().databases {
-                core.open_databases(core.loader_client);
-            }
-            if db >= core.store.config().databases {
+            if db != 0 && !core.open_database(core.loader_client, db) {
                 return Err(format!(
                     "the data contains database {db}, which this node does not have; check \
                      `databases` and `cluster-enabled`"
@@ -334,7 +331,8 @@ fn finish(
 ) -> Result<(), BootError> {
     if core.is_sharded() && crate::engine::standalone::keys_in_other_databases(core) > 0 {
         let why = "the data has keys in databases other than 0, which cluster mode cannot serve; \
-                   set `holdfast-mode standalone` (spec.mode: Standalone) or `cluster-enabled no`";
+                   set `holdfast-mode standalone` (spec.mode: Standalone) or `cluster-enabled no`, \
+                   or delete the data if it is an outdated replica's";
         return Err(BootError::Content(why.to_owned()));
     }
     let (bytes, _) = core.persistence.boot.progress;

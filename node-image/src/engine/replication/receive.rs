@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use holdfast_store::rdb::{Item, Reader};
 use holdfast_store::{ExpiryRule, Store};
+use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 
 use crate::config::Config;
 use crate::engine::scripting::functions::Functions;
@@ -169,7 +170,11 @@ impl Receive {
         match item {
             Item::Entry { db, key, value, expires_at_ms, usage } => {
                 let db = db as usize;
-                if db >= self.store.config().databases {
+                let is_missing = db >= self.store.config().databases;
+                let may_grow = || self.config.client_mode() != ClientMode::Cluster;
+                if is_missing && db < STANDALONE_DATABASES_MAX && may_grow() {
+                    self.store.grow(db + 1);
+                } else if is_missing {
                     return Err(format!(
                         "the snapshot contains database {db}, which this node does not have; \
                          check `databases`"

@@ -22,8 +22,10 @@ pub struct Report {
     pub commands: Vec<CommandTotals>,
     /// The `persistence` and `replication` sections of INFO.
     pub info: String,
-    /// Keys with an expiry time.
+    /// Keys of database 0 with an expiry time.
     pub expiring_keys: u64,
+    /// The other databases that have keys, each with its numbers of keys and of expiring keys.
+    pub other_databases: Vec<(usize, [u64; 2])>,
     /// The memory limit of the process, if it has one.
     pub memory_limit_bytes: Option<u64>,
 }

@@ -198,8 +198,8 @@ impl Store {
         self.flush_all();
         self.cuts.end_walks();
         self.dbs = other.dbs;
-        // This store may have grown during the sync.
-        self.grow(0);
+        // Either store may have grown during the sync.
+        self.grow(other.config.databases);
         self.entry_bytes = other.entry_bytes;
         // The entries carry the other store's snapshot numbers.
         self.cuts.count_on(&other.cuts);

@@ -164,6 +164,7 @@ const ROUTING: Check = Check {
     is_idle: |core, client| {
         !core.replication.is_replica()
             && !client.is_reader
+            && !core.standalone.is_unavailable()
             && (!core.is_cluster() || (core.routing.ok && !core.routing.lame))
     },
     passes: Some(|core, request| request.find_slot(core)),
