@@ -81,6 +81,8 @@ pub struct Observed {
     pub taken_names: Vec<TakenName>,
     /// Kubernetes' reasons why pods do not run, causes before their effects.
     pub obstacles: Vec<Obstacle>,
+    /// One such reason for an arbiter.
+    pub arbiter_obstacle: Option<Obstacle>,
     /// The last two processes of each shard that the operator has seen with slots.
     pub served: Vec<LastServed>,
 }

@@ -133,7 +133,11 @@ pub async fn observe(
     let is_just_silent =
         |pod: &PodFact| matches!(pod.view, NodeView::Silent { for_ms: ..FAILOVER_WINDOW_MS });
     let has_time = !observed.pods.iter().any(is_just_silent);
-    observed.obstacles = history.obstacles.refresh(ctx, key, &observed, has_time).await;
+    let stuck = obstacles::of_shards(ctx, key, &observed);
+    observed.obstacles = history.obstacles.refresh(ctx, key, stuck, has_time).await;
+    let stuck = obstacles::of_arbiters(ctx, key, &observed);
+    observed.arbiter_obstacle =
+        history.arbiter_obstacles.refresh(ctx, key, stuck, has_time).await.pop();
     if has_time {
         history.add_ons.refresh(ctx, key, &object).await;
         kube::learn_zones(ctx, &observed, history).await;

@@ -153,8 +153,8 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     plan
 }
 
-/// The plan for an invalid spec: only failover and deletion. A mistyped option must not prevent the
-/// failover of a cluster that cannot hold an election itself.
+/// The plan for an invalid spec: only failover, the repair of the voters, and deletion. A mistyped
+/// option must not leave a cluster without a primary.
 pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let mut plan = Plan::default();
     if cluster.paused || observed.deleting && deletion::delete(cluster, observed, &mut plan) {
@@ -162,7 +162,10 @@ pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) ->
     }
     if let Some(context) = Context::new(cluster, observed) {
         failover::failover(&context, &mut plan);
+        plan.steps.retain(|step| matches!(step, Step::DeclareDead { .. } | Step::Failover { .. }));
+        if context.voting.voters.newest().arbiters.is_some() {
+            arbiters::change_voters(&context, true, &mut plan);
+        }
     }
-    plan.steps.retain(|step| matches!(step, Step::DeclareDead { .. } | Step::Failover { .. }));
     plan
 }

@@ -248,16 +248,13 @@ pub fn validate_partially(
     defaults: &Defaults,
 ) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let mut faults = Faults::of_rules(object);
-    let cluster = with_defaults(object, defaults, &mut faults);
+    let cluster = filled(object, defaults, &mut faults);
     sizes::check_backlog(&cluster, &mut faults);
     (cluster, faults.0)
 }
 
-fn with_defaults(
-    object: &RedisCluster,
-    defaults: &Defaults,
-    faults: &mut Faults,
-) -> ValidatedCluster {
+/// The spec with its defaults.
+fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> ValidatedCluster {
     let (spec, uid) = (&object.spec, object.metadata.uid.clone().unwrap_or_default());
     let [requests, limits] = resources("spec.resources", &spec.resources, faults);
     let open_image = DefaultImage::of(object, defaults);

@@ -1,4 +1,4 @@
-# One shard with one replica. A single primary cannot hold an election, so the operator fails over.
+# One shard with one replica. Three arbiters hold its elections.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:

@@ -139,7 +139,7 @@ pub struct RedisClusterSpec {
     #[serde(default)]
     pub mode: Mode,
     /// Number of databases in `Standalone` mode, from 1 to 256. A change triggers a rolling
-    /// restart. Defaults to 16.
+    /// restart. A database beyond a lowered number stays usable while it has keys. Defaults to 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub databases: Option<u16>,

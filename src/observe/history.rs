@@ -73,6 +73,7 @@ pub struct ClusterHistory {
     pub(super) connection: Option<(ObjectFact, Instant)>,
     pub(super) add_ons: AddOns,
     pub(super) obstacles: Obstacles,
+    pub(super) arbiter_obstacles: Obstacles,
     pub(super) placement: PlacementCache,
     /// For each shard the last two processes that owned slots, the newer one last.
     served: BTreeMap<u16, Vec<LastServed>>,

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use ::kube::Api;
 use ::kube::api::ListParams;
+use holdfast_wire::voters::ARBITERS;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::api::events::v1::Event;
 
@@ -31,13 +32,32 @@ const EXPLAINED_MAX: usize = 4;
 const MESSAGE_CHARS_MAX: usize = 600;
 
 /// An object that may be stuck.
-struct Suspect {
+pub(super) struct Suspect {
     kind: ObstacleKind,
     /// Its kind and name.
     about: String,
     uid: String,
     /// What its status says; without that, its events are read.
     reason: Option<String>,
+}
+
+impl Suspect {
+    fn new(kind: ObstacleKind, what: &str, name: &str, uid: &str) -> Self {
+        Self { kind, about: format!("{what} {name}"), uid: uid.to_owned(), reason: None }
+    }
+
+    fn of_pod(ctx: &OperatorContext, key: &ClusterKey, pod: &PodFact) -> Option<Self> {
+        if pod.deleting || !pod.container.running_id.is_empty() && !pod.is_held_up {
+            return None;
+        }
+        let live = ctx.shelves.pods.get(key, &pod.name)?;
+        let (kind, reason) = if pod.machine.is_empty() {
+            (ObstacleKind::Unschedulable, unscheduled(&live))
+        } else {
+            (ObstacleKind::ContainerNotRunning, not_running(&live))
+        };
+        Some(Self { reason, ..Self::new(kind, "Pod", &pod.name, &pod.uid) })
+    }
 }
 
 struct Stuck {
@@ -56,10 +76,9 @@ impl Obstacles {
         &mut self,
         ctx: &OperatorContext,
         key: &ClusterKey,
-        observed: &Observed,
+        suspects: Vec<Suspect>,
         may_read: bool,
     ) -> Vec<Obstacle> {
-        let suspects = suspects(ctx, key, observed);
         self.0.retain(|(uid, kind), _| suspects.iter().any(|s| (&s.uid, &s.kind) == (uid, kind)));
         let (mut obstacles, mut explained) = (Vec::new(), 0);
         for Suspect { kind, about, uid, reason } in suspects {
@@ -83,34 +102,44 @@ impl Obstacles {
 }
 
 /// Causes come before their effects: a pod is unschedulable because its claim has no volume.
-fn suspects(ctx: &OperatorContext, key: &ClusterKey, observed: &Observed) -> Vec<Suspect> {
+pub(super) fn of_shards(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    observed: &Observed,
+) -> Vec<Suspect> {
     let mut suspects = Vec::new();
-    let mut add = |kind, what: &str, name: &str, uid: &str, reason| {
-        let (about, uid) = (format!("{what} {name}"), uid.to_owned());
-        suspects.push(Suspect { kind, about, uid, reason });
-    };
     let pod_at = |place| observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == place);
     for set in observed.stateful_sets.iter().filter(|set| !set.deleting) {
         if (0..set.replicas).any(|ordinal| pod_at((set.shard, ordinal)).is_none()) {
-            add(ObstacleKind::PodRefused, "StatefulSet", &set.name, &set.uid, None);
+            suspects.push(Suspect::new(
+                ObstacleKind::PodRefused,
+                "StatefulSet",
+                &set.name,
+                &set.uid,
+            ));
         }
     }
-    let is_waiting =
-        |pod: &&PodFact| !pod.deleting && (pod.container.running_id.is_empty() || pod.is_held_up);
-    for pod in observed.pods.iter().filter(is_waiting) {
-        let Some(live) = ctx.shelves.pods.get(key, &pod.name) else { continue };
+    for pod in &observed.pods {
+        let Some(suspect) = Suspect::of_pod(ctx, key, pod) else { continue };
         let mut claims = observed.volumes.iter().filter(|claim| claim.capacity_bytes == 0);
         if let Some(claim) = claims.find(|c| (c.shard, c.ordinal) == (pod.shard, pod.ordinal)) {
-            let what = "PersistentVolumeClaim";
-            add(ObstacleKind::VolumeUnavailable, what, &claim.name, &claim.uid, None);
+            let (kind, what) = (ObstacleKind::VolumeUnavailable, "PersistentVolumeClaim");
+            suspects.push(Suspect::new(kind, what, &claim.name, &claim.uid));
         }
-        if pod.machine.is_empty() {
-            add(ObstacleKind::Unschedulable, "Pod", &pod.name, &pod.uid, unscheduled(&live));
-        } else {
-            add(ObstacleKind::ContainerNotRunning, "Pod", &pod.name, &pod.uid, not_running(&live));
-        }
+        suspects.push(suspect);
     }
     suspects
+}
+
+pub(super) fn of_arbiters(
+    ctx: &OperatorContext,
+    key: &ClusterKey,
+    observed: &Observed,
+) -> Vec<Suspect> {
+    let set = observed.arbiter_set().filter(|_| observed.arbiters.len() < ARBITERS);
+    let set =
+        set.map(|set| Suspect::new(ObstacleKind::PodRefused, "StatefulSet", &set.name, &set.uid));
+    observed.arbiters.iter().filter_map(|pod| Suspect::of_pod(ctx, key, pod)).chain(set).collect()
 }
 
 fn sentence(reason: Option<&String>, message: Option<&String>) -> Option<String> {

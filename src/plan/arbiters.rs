@@ -19,13 +19,17 @@ use holdfast_wire::voters::{self, ARBITERS, VoterSet, Voters};
 
 use super::topology::{self, Member, Topology};
 use super::{Context, Plan, Step, WaitingFor};
-use crate::facts::Observed;
+use crate::api::QuorumLoss;
+use crate::facts::{Observed, PodFact};
 use crate::resources::{Object, arbiter_objects, arbiters_name};
 use crate::validate::ValidatedCluster;
 pub(super) use pods::are_current;
 
 /// A node grants no lease in its first second.
 const STARTING_MS: u64 = 1100;
+
+/// After all pods have restarted, how long the last ones get to return. One may be a newer primary.
+const RETURN_MS: u64 = 60_000;
 
 /// The voters, and the arbiters that respond.
 pub(crate) struct Voting<'a> {
@@ -90,7 +94,18 @@ fn are_desired(context: &Context<'_>) -> bool {
 
 /// Whether shards must not be drained yet, because too few primaries would be left to vote.
 pub(super) fn are_awaited(context: &Context<'_>) -> bool {
-    are_desired(context) && context.voting.voters.has_primaries() && context.topology.voters() >= 3
+    are_desired(context)
+        && !are_skipped(context)
+        && context.voting.voters.has_primaries()
+        && context.topology.voters() >= 3
+}
+
+/// Whether the cluster goes on without arbiters that the spec does not ask for, and that cannot
+/// start. A manifest must not need more Kubernetes nodes or quota because of a default.
+fn are_skipped(context: &Context<'_>) -> bool {
+    context.cluster.arbiters.is_none()
+        && context.observed.arbiter_obstacle.is_some()
+        && !context.voting.voters.has_arbiters()
 }
 
 /// The arbiters' objects. They stay for as long as a node may need the arbiters' votes.
@@ -114,20 +129,10 @@ pub(super) fn arbiters(context: &Context<'_>, plan: &mut Plan) {
                        or kubectl holdfast restart";
         plan.wait(WaitingFor::NodeTooOld, &old.pod.name, message.to_owned());
     }
-    if is_desired {
-        introduce(context, plan);
-    }
-    let candidates = candidates(context).filter(|_| is_desired);
-    // Without a majority of arbiters no write is acknowledged. The primaries then vote again.
-    let is_stuck = !voting.has_majority()
-        && context.topology.members.values().all(|member| !member.state.cluster_ok);
-    if candidates.is_some() || !is_desired || is_stuck {
-        propose(context, candidates, plan);
-    }
-    forget(context, plan);
+    change_voters(context, is_desired, plan);
     pods::replace(context, is_desired, plan);
     let message = if is_desired {
-        (!voting.is_complete()).then(|| pods::what_is_missing(context))
+        (!voting.is_complete() && !are_skipped(context)).then(|| pods::what_is_missing(context))
     } else if voting.voters.has_arbiters() {
         Some("waiting until every node has returned the votes to the primaries".to_owned())
     } else {
@@ -135,6 +140,44 @@ pub(super) fn arbiters(context: &Context<'_>, plan: &mut Plan) {
     };
     if let Some(message) = message {
         plan.wait(WaitingFor::Arbiters, &name, message);
+    }
+}
+
+/// Plans the commands that make the running arbiters the voters, or else the primaries.
+pub(super) fn change_voters(context: &Context<'_>, to_arbiters: bool, plan: &mut Plan) {
+    if to_arbiters {
+        introduce(context, plan);
+    }
+    let candidates = candidates(context).filter(|_| to_arbiters);
+    // Without a majority of arbiters no write is acknowledged. The primaries then vote again.
+    let is_stuck = !context.voting.has_majority()
+        && context.topology.members.values().all(|member| !member.state.cluster_ok);
+    if is_stuck {
+        forget_stopped_replicas(context, plan);
+    }
+    if candidates.is_some() || !to_arbiters || is_stuck {
+        propose(context, candidates, plan);
+    }
+    forget(context, plan);
+}
+
+/// Without a majority of the old arbiters, a change needs every data node. So those that own no
+/// slots and do not run are forgotten. Such a node can do nothing until it is introduced again,
+/// because its voters are gone: no silent pod is left in which one of them could run.
+fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
+    let (topology, observed) = (&context.topology, context.observed);
+    let may_run =
+        |pod: &PodFact| pod.view.state().is_none() && !pod.container.running_id.is_empty();
+    if context.cluster.quorum_loss != QuorumLoss::Auto
+        || observed.all_pods().any(may_run)
+        || topology.members.values().any(|member| member.for_ms < RETURN_MS)
+    {
+        return;
+    }
+    let stopped = topology.heard.values().filter(|node| node.slots.is_empty() && !node.connected);
+    for node in stopped.filter(|node| topology.replicas_of(node.id).next().is_none()) {
+        let members = topology.members.values().filter(|one| one.peers.contains_key(&node.id));
+        plan.steps.extend(members.map(|on| Step::Forget { on: on.address(), node_id: node.id }));
     }
 }
 

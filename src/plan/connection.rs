@@ -10,7 +10,7 @@ use crate::resources::{Kind, connection, is_within};
 
 pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, observed) = (context.cluster, context.observed);
-    let desired = connection(cluster, observed);
+    let desired = connection(cluster, &observed.passwords, &observed.ca_digest);
     let Some(desired) = desired.filter(|_| !observed.has_foreign_connection_secret) else { return };
     let (name, entries) = (&desired.object.name, &desired.object.manifest["stringData"]);
     let accepts = |state: &NodeState| {

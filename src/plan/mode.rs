@@ -14,7 +14,7 @@ use holdfast_wire::state::ClientMode::{self, Cluster, Standalone, Transition};
 use holdfast_wire::state::NodeState;
 
 use super::tls::directive;
-use super::topology::{Leader, Topology};
+use super::topology::{Leader, Member, Topology, member};
 use super::{Waiting, WaitingFor};
 use crate::facts::{Observed, PodFact};
 use crate::validate::ValidatedCluster;
@@ -60,6 +60,9 @@ fn next_stage(
     };
     let has_one_shard = observed.stateful_sets.iter().all(|set| set.shard == 0)
         && observed.pods.iter().all(|pod| pod.shard == 0);
+    if target == Cluster && !has_one_shard {
+        return (Cluster, None);
+    }
     let with_keys = first_pod(observed, |state| state.keys_in_other_databases > 0);
     if let Some(pod) = with_keys.filter(|_| has_one_shard) {
         let message = format!(
@@ -96,8 +99,20 @@ fn next_stage(
     if let Some(why) = behind.or(silent.map(|pod| format!("waiting until {} responds", pod.name))) {
         return waiting(current, why);
     }
+    if target == Cluster && !has_only_current_files(observed) {
+        return waiting(current, "waiting until every pod runs and is in sync".to_owned());
+    }
     let next = if current == Transition { target } else { Transition };
     waiting(next, format!("the nodes will enter the stage {}", next.as_str()))
+}
+
+/// False while a volume may have keys in other databases. Its node could not start in cluster mode.
+fn has_only_current_files(observed: &Observed) -> bool {
+    let is_current =
+        |node: &Member<'_>| node.is_durable() && (node.is_serving_primary() || node.is_synced());
+    let current = observed.pods.iter().filter_map(member).filter(is_current).count();
+    let desired = observed.stateful_sets.iter().map(|set| usize::from(set.replicas)).sum();
+    current >= observed.pods.len().max(desired).max(1)
 }
 
 /// The primary's pod, while Kubernetes still sends clients to a pod that has failed. It takes about

@@ -83,6 +83,13 @@ impl<'a> Topology<'a> {
             }
         }
         let mut heard = peer_reports(cluster_name, &members);
+        // A node of 0.1.0 lists arbiters as ordinary peers.
+        let views = members.values().filter_map(|member| member.state.voting.as_ref());
+        let running = observed.arbiters.iter().filter_map(|pod| Some(&pod.view.state()?.node_id));
+        let listed = views.flat_map(|view| &view.arbiters).map(|peer| &peer.node_id);
+        for id in listed.chain(running).filter_map(|id| parse_id(id)) {
+            heard.remove(&id);
+        }
         find_shards(observed, &members, &mut heard);
         let unowned = weigh_claims(&mut members, &mut heard);
         Self { members, heard, foreign, unowned }

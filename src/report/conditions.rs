@@ -13,6 +13,7 @@ use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
 use crate::api::conditions::ConditionType;
 use crate::facts::Observed;
+use crate::plan::arbiters::Voting;
 use crate::plan::memory::Settings;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, Waiting, WaitingFor};
@@ -146,6 +147,16 @@ impl<'f, 'a> Facts<'f, 'a> {
     fn available(&self) -> Judgement {
         if !self.topology.is_covered() {
             return no("SlotsNotServed", "some slots are not served");
+        }
+        let is_down = |one: &Member<'_>| !one.slots.is_empty() && !one.state.cluster_ok;
+        if Voting::new(self.observed, self.topology).voters.has_arbiters()
+            && self.topology.members.values().any(is_down)
+        {
+            return no(
+                "ArbitersUnreachable",
+                "a primary does not serve until it reaches 2 of the 3 arbiters; check their pods \
+                 and Kubernetes nodes",
+            );
         }
         match disk_fault(self.topology, |one| !one.slots.is_empty() && one.state.refuses_writes) {
             Some(message) => (false, "DiskWriteFailed", message),

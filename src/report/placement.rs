@@ -26,6 +26,10 @@ impl Facts<'_, '_> {
             let message = "there are enough shards for the nodes to hold elections";
             return (true, "ThreeShardsOrMore", message.to_owned());
         }
+        if let Some(obstacle) = &self.observed.arbiter_obstacle {
+            let remedy = "Fix this, or set spec.arbiters.enabled to false";
+            return (false, "ArbitersBlocked", format!("{obstacle}. {remedy}"));
+        }
         let pending = self.waiting(&[WaitingFor::Arbiters]);
         match pending.filter(|_| are_enabled(self.cluster, self.observed)) {
             Some(waiting) => (false, "ArbitersPending", waiting.message.clone()),
@@ -38,7 +42,12 @@ impl Facts<'_, '_> {
     }
 
     /// MajorityAtRisk while arbiters vote.
-    fn arbiters_at_risk(&self) -> Judgement {
+    fn arbiters_at_risk(&self, voting: &Voting<'_>) -> Judgement {
+        let count = voting.responding(&voting.voters.newest());
+        if count < ARBITERS {
+            let message = format!("{count} of the 3 voting arbiters respond, and writes need 2");
+            return (true, "ArbiterMissing", message);
+        }
         let pods: Vec<&PodFact> = self.observed.arbiters.iter().collect();
         let levels = [(Domain::Node, "NodeHoldsMajority"), (Domain::Zone, "ZoneHoldsMajority")];
         for (domain, reason) in levels {
@@ -56,8 +65,9 @@ impl Facts<'_, '_> {
     }
 
     pub(super) fn majority_at_risk(&self) -> Judgement {
-        if !Voting::new(self.observed, self.topology).voters.has_primaries() {
-            return self.arbiters_at_risk();
+        let voting = Voting::new(self.observed, self.topology);
+        if !voting.voters.has_primaries() {
+            return self.arbiters_at_risk(&voting);
         }
         let distribution = Distribution::new(self.cluster, self.observed, self.topology);
         if distribution.nodes.total < 3 {

@@ -58,7 +58,15 @@ pub fn arbiter_objects(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Vec
     let name = arbiters_name(&cluster.name);
     let own = metadata(cluster, &name, &labels(cluster));
     let selector = json!({"matchLabels": as_arbiter(selector_labels(cluster))});
-    let budget = json!({"metadata": own, "spec": {"maxUnavailable": 1, "selector": selector}});
+    // An arbiter that is not ready does not vote, and must not block a drain.
+    let budget = json!({
+        "metadata": own,
+        "spec": {
+            "maxUnavailable": 1,
+            "selector": selector,
+            "unhealthyPodEvictionPolicy": "AlwaysAllow",
+        },
+    });
     let set = json!({
         "metadata": with_extra(own, &cluster.objects.stateful_set),
         "spec": {
@@ -98,9 +106,7 @@ fn template(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Value {
     }
     let mut annotations = pod::annotations(cluster);
     annotations.entry(ANNOTATION_EVICTABLE_VOLUMES).or_insert("data".to_owned());
-    let mut spec = pod_spec(cluster);
-    spec["affinity"] = pod::apart(cluster, &as_arbiter(selector_labels(cluster)));
-    json!({"metadata": {"labels": all, "annotations": annotations}, "spec": spec})
+    json!({"metadata": {"labels": all, "annotations": annotations}, "spec": pod_spec(cluster)})
 }
 
 fn pod_spec(cluster: &ValidatedCluster) -> Value {
@@ -116,12 +122,18 @@ fn pod_spec(cluster: &ValidatedCluster) -> Value {
         security_context: desired.security_context.clone(),
         container_security_context: desired.container_security_context.clone(),
         service_account_name: desired.service_account_name.clone(),
+        automount_service_account_token: desired.automount_service_account_token,
         runtime_class_name: desired.runtime_class_name.clone(),
         ..PodTemplate::default()
     };
-    let bare =
+    let mut bare =
         ValidatedCluster { requests, limits, pod_template, storage: None, ..cluster.clone() };
+    // Rules about other pods were written for the data pods.
+    if let Some(affinity) = &mut bare.scheduling.affinity {
+        (affinity.pod_affinity, affinity.pod_anti_affinity) = (None, None);
+    }
     let mut spec = pod::spec(&bare, None);
+    spec["affinity"] = pod::apart(&bare, &as_arbiter(selector_labels(cluster)));
     let unused = ["default-user", "users", "client", "client-tls", "HOLDFAST_PASSWORD_FILE"];
     for list in
         ["/volumes", "/containers/0/volumeMounts", "/containers/0/ports", "/containers/0/env"]

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{CLIENT_PORT, Kind, Object, TLS_PORT, common_labels, metadata};
+use super::{CLIENT_PORT, Kind, Object, PasswordDigest, TLS_PORT, common_labels, metadata};
 use crate::api::SecretKey;
-use crate::facts::Observed;
 use crate::validate::ValidatedCluster;
 
 /// The connection Secret without its confidential values, and where to find them.
@@ -28,7 +27,11 @@ pub fn connection_name(cluster: &str) -> String {
 }
 
 /// The desired connection Secret. `None` while its password's Secret is missing.
-pub fn connection(cluster: &ValidatedCluster, observed: &Observed) -> Option<Connection> {
+pub fn connection(
+    cluster: &ValidatedCluster,
+    passwords: &BTreeMap<SecretKey, PasswordDigest>,
+    ca_digest: &str,
+) -> Option<Connection> {
     let host = format!("{}.{}.svc", cluster.name, cluster.namespace);
     let (scheme, port) =
         if cluster.tls.is_some() { ("rediss", TLS_PORT) } else { ("redis", CLIENT_PORT) };
@@ -48,12 +51,12 @@ pub fn connection(cluster: &ValidatedCluster, observed: &Observed) -> Option<Con
     let password = cluster.password_sources.in_pods.secret(&cluster.name);
     if let Some(source) = password.filter(|_| !cluster.is_default_disabled) {
         entries["username"] = json!("default");
-        entries["password"] = json!(observed.passwords.get(&source)?.split(' ').next());
+        entries["password"] = json!(passwords.get(&source)?.split(' ').next());
         sources.insert("password", source);
     }
-    if let Some(tls) = cluster.tls.as_ref().filter(|_| !observed.ca_digest.is_empty()) {
+    if let Some(tls) = cluster.tls.as_ref().filter(|_| !ca_digest.is_empty()) {
         for entry in ["certificates", "ca.crt"] {
-            entries[entry] = json!(observed.ca_digest);
+            entries[entry] = json!(ca_digest);
             let (name, key) = (tls.secret(&cluster.name), "ca.crt".to_owned());
             sources.insert(entry, SecretKey { name, key });
         }

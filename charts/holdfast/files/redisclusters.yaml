@@ -1339,7 +1339,7 @@ spec:
               databases:
                 description: |-
                   Number of databases in `Standalone` mode, from 1 to 256. A change triggers a rolling
-                  restart. Defaults to 16.
+                  restart. A database beyond a lowered number stays usable while it has keys. Defaults to 16.
                 format: int32
                 maximum: 256.0
                 minimum: 1.0

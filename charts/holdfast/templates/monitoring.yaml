@@ -14,6 +14,7 @@ spec:
   selector:
     matchExpressions:
       - {key: holdfast.dev/cluster, operator: Exists}
+      - {key: holdfast.dev/shard, operator: Exists}
   namespaceSelector:
     {{- if .Values.clusterWide }}
     any: true

@@ -102,13 +102,14 @@ fn spread(context: &Context<'_>) -> Option<Step> {
 
 /// Why three responding arbiters are not the voters yet.
 pub(super) fn what_is_missing(context: &Context<'_>) -> String {
+    if let Some(obstacle) = &context.observed.arbiter_obstacle {
+        return obstacle.to_string();
+    }
     for ordinal in 0..ARBITERS as u16 {
         let name = arbiter_pod_name(&context.cluster.name, ordinal);
         let why = match context.observed.arbiters.iter().find(|pod| pod.name == name) {
-            None => "does not exist yet; if this persists, see kubectl describe statefulset",
-            Some(pod) if pod.machine.is_empty() => {
-                "is not scheduled yet; if this persists, see kubectl describe pod"
-            }
+            None => "does not exist yet",
+            Some(pod) if pod.machine.is_empty() => "is not scheduled yet",
             Some(pod) if pod.view.state().is_none() => "does not respond",
             Some(_) => continue,
         };

@@ -5,25 +5,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast::local::api::Api;
-use holdfast_api_store::TypeId;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 
 use crate::operator::{Operator, Relay};
-use crate::{kubernetes, until_ready, wish};
+use crate::{kubernetes, node_ips, until_ready, wish};
 
 const KEYS: usize = 300;
 
 /// Sends the command for each key to each node, and counts the keys for which a node replies 1.
 fn count(api: &Api, password: &str, command: &str) -> usize {
-    let pods: Vec<_> = api.read(|store| store.all(&TypeId::new("", "pods")).cloned().collect());
     let at_pod = |ip: &str| {
         let client = redis::Client::open(format!("redis://:{password}@{ip}")).unwrap();
         let mut node = client.get_connection().unwrap();
         let mut ask = |key: &usize| redis::cmd(command).arg(key).query::<u8>(&mut node).ok();
         (0..KEYS).filter(|key| ask(key) == Some(1)).count()
     };
-    pods.iter().map(|pod| at_pod(pod["status"]["podIP"].as_str().unwrap())).sum()
+    node_ips(api).iter().map(|ip| at_pod(ip)).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]

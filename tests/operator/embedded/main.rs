@@ -51,6 +51,13 @@ fn all(api: &Api, kind: &TypeId) -> Vec<Arc<Value>> {
     api.read(|store| store.all(kind).cloned().collect())
 }
 
+/// The addresses of the pods that serve clients, which arbiters do not.
+fn node_ips(api: &Api) -> Vec<String> {
+    let pods = all(api, &TypeId::new("", "pods")).into_iter();
+    let of_shards = pods.filter(|pod| pod["metadata"]["labels"]["holdfast.dev/shard"].is_string());
+    of_shards.map(|pod| pod["status"]["podIP"].as_str().unwrap().to_owned()).collect()
+}
+
 fn wish(api: &Api, name: &str, spec: Value) {
     let config = json!({"metadata": {"name": name}, "spec": spec});
     let (target, patch) =

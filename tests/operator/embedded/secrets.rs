@@ -13,7 +13,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{all, clusters, kubernetes, until_ready, wish};
+use crate::{all, clusters, kubernetes, node_ips, until_ready, wish};
 
 type Ca = CertifiedIssuer<'static, KeyPair>;
 
@@ -126,7 +126,7 @@ async fn a_password_that_ends_in_a_line_break_works_with_and_without_it() {
         conditions.as_array().unwrap().iter().any(is_applied)
     })
     .await;
-    for ip in pods(api, "/status/podIP") {
+    for ip in node_ips(api) {
         let client = redis::Client::open(format!("redis://{ip}")).unwrap();
         let mut node = client.get_connection().unwrap();
         let mut accepts =
@@ -158,7 +158,7 @@ async fn the_password_moves_to_a_file_and_the_old_one_lasts_for_the_grace_period
             let mut node = client.get_connection().unwrap();
             redis::cmd("AUTH").arg(user).arg(password).exec(&mut node).is_ok()
         };
-        pods(api, "/status/podIP").into_iter().filter(accepts).count()
+        node_ips(api).into_iter().filter(accepts).count()
     };
     edit(json!({"defaultUser": {"secretRef": {"name": "own"}}}));
     until_ready(api, || ()).await;
@@ -184,7 +184,7 @@ async fn a_cluster_without_a_password_replicates() {
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
     wish(api, "cache", json!({"shards": 1, "auth": {"defaultUser": {"noPassword": true}}}));
     until_ready(api, || ()).await;
-    for ip in pods(api, "/status/podIP") {
+    for ip in node_ips(api) {
         let client = redis::Client::open(format!("redis://{ip}")).unwrap();
         let mut node = client.get_connection().unwrap();
         assert_eq!(redis::cmd("DBSIZE").query::<u8>(&mut node).unwrap(), 0);

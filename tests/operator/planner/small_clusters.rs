@@ -1,6 +1,6 @@
 //! Arbiters and standalone mode. `model/arbiters.rs` and `model/mode.rs` check the invariants.
 
-use holdfast::plan::{Plan, Step, WaitingFor};
+use holdfast::plan::{Plan, Step, WaitingFor, plan_for_invalid_spec};
 use holdfast::report::{Outcome, report};
 use holdfast::resources::Kind;
 use holdfast_wire::slot::SLOTS;
@@ -8,7 +8,7 @@ use holdfast_wire::state::ClientMode;
 use serde_json::{Value, json};
 
 use crate::model::World;
-use crate::script::plan_of;
+use crate::script::{plan_of, say};
 use crate::tls::{converge, step};
 
 fn created(spec: Value) -> World {
@@ -186,4 +186,77 @@ fn the_connection_secret_gets_a_password_only_after_every_node_has_it() {
     }
     let secret = &world.objects[&(Kind::Secret, "cache-connection".to_owned())];
     assert_eq!((applied, &secret["stringData"]["password"]), (1, &json!("new")));
+}
+
+/// Loses a Kubernetes node with two arbiters and this pod, which no other node accepts.
+fn without_the_larger_side(pod: &str) -> (World, String) {
+    let mut world = standalone();
+    steps(&mut world, 70);
+    let machine = world.pods[pod].machine.clone();
+    for (ordinal, arbiter) in world.arbiters.pods.values_mut().enumerate() {
+        arbiter.machine = if ordinal < 2 { machine.clone() } else { "elsewhere".to_owned() };
+    }
+    world.scheduler.cordoned.extend((0..world.machines).map(|n| format!("machine-{n}")));
+    world.power_off(&machine);
+    (world, machine)
+}
+
+#[test]
+fn losing_two_arbiters_and_a_data_pod_is_reported_and_ends_when_their_pods_are_gone() {
+    for (pod, reason) in [("cache-0-1", "ArbitersUnreachable"), ("cache-0-0", "SlotsNotServed")] {
+        let (mut world, machine) = without_the_larger_side(pod);
+        steps(&mut world, 40);
+        assert_eq!(condition(&mut world, "Available"), format!("False {reason}"));
+        assert_eq!(condition(&mut world, "MajorityAtRisk"), "True ArbiterMissing");
+        // The Node object is deleted, and its pods with it.
+        world.scheduler.not_ready.remove(&machine);
+        let plan = say(&steps(&mut world, 15));
+        assert_eq!(condition(&mut world, "Available"), "True AllSlotsServed", "{pod}: {plan}");
+        world.power_on(&machine);
+        world.scheduler.cordoned.clear();
+        converge(&mut world);
+        assert!(arbiters_vote(&world));
+        assert_eq!(world.slots_with_their_key().len(), SLOTS);
+    }
+}
+
+#[test]
+fn arbiters_that_cannot_start_hold_back_only_a_spec_that_asks_for_them() {
+    let mut world = created(json!({"shards": 1, "arbiters": {"enabled": false}}));
+    world.scheduler.cordoned.extend((0..world.machines).map(|n| format!("machine-{n}")));
+    for (arbiters, ready) in [(json!({}), "True"), (json!({"enabled": true}), "False")] {
+        world.spec["arbiters"] = arbiters;
+        steps(&mut world, 5);
+        assert!(condition(&mut world, "Ready").starts_with(ready));
+        assert_eq!(condition(&mut world, "QuorumSize"), "False ArbitersBlocked");
+    }
+}
+
+#[test]
+fn a_lost_arbiter_is_replaced_although_the_spec_is_invalid() {
+    let mut world = standalone();
+    world.arbiters.pods.pop_first();
+    for _ in 0..10 {
+        let plan = plan_for_invalid_spec(&world.cluster(), &world.observe());
+        plan.steps.iter().for_each(|step| world.carry_out(step).unwrap());
+        world.tick();
+    }
+    assert!(arbiters_vote(&world));
+}
+
+#[test]
+fn cluster_mode_waits_for_a_pod_whose_volume_may_have_other_databases() {
+    let (mut world, machine) = without_the_larger_side("cache-0-1");
+    world.scheduler.not_ready.remove(&machine);
+    world.spec["mode"] = json!("Cluster");
+    let plan = steps(&mut world, 30);
+    assert!(waits_for(&plan, WaitingFor::ModeChange).contains("every pod runs"));
+    assert_eq!(world.written_mode(), Some(ClientMode::Standalone));
+}
+
+#[test]
+fn a_node_in_another_mode_does_not_drain_a_sharded_cluster() {
+    let mut world = created(json!({"shards": 3}));
+    world.nodes.values_mut().next().unwrap().mode = ClientMode::Transition;
+    assert_eq!(plan_of(&mut world).steps, []);
 }

@@ -54,6 +54,10 @@ fn every_address_leads_to_one_server_that_hibernates_and_grows_into_a_cluster() 
     for command in ["status", "verify"] {
         run(&program("kubectl-holdfast"), &[command, "cache", "-n", &world.namespace], None);
     }
+    let status = &world.object("cache").unwrap()["status"]["shardStatus"][0];
+    let replica = if status["primary"] == "cache-0-0" { "cache-0-1" } else { "cache-0-0" };
+    let role = ["cli", "cache", "-n", &world.namespace, "--pod", replica, "--", "ROLE"];
+    assert!(run(&program("kubectl-holdfast"), &role, None).contains("slave"));
 
     let refusal = text(&world.try_kubectl(&["scale", "rdc/cache", "--replicas=2"]).stderr);
     assert!(refusal.contains("spec.mode") && refusal.contains("spec.shards"), "{refusal}");
@@ -65,7 +69,8 @@ fn every_address_leads_to_one_server_that_hibernates_and_grows_into_a_cluster() 
     assert!(world.condition("cache", "QuorumSize").starts_with("True ArbitersVote"));
 
     world.edit("cache", json!({"mode": "Cluster", "shards": 3}));
-    world.wait_for_condition("cache", "Stalled", "True DatabasesInUse");
+    world.wait_for_condition("cache", "Stalled", "True Blocked");
+    assert!(world.condition("cache", "Stalled").contains("databases other than 0 have keys"));
     assert_eq!(world.pods("cache").len(), 2);
     assert_eq!(at_service(&["SELECT 9", "MOVE count 0"]), "1");
     world.wait_ready("cache", PATIENCE);

@@ -150,6 +150,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         then: &[(0, |world| world.arbiters.pods.retain(|name, _| name.ends_with('0')))],
     },
     Scenario {
+        name: "two arbiters are lost with a replica that returns later",
+        before: with_arbiters,
+        then: &[
+            (0, |world| {
+                world.now_ms += 60_000;
+                world.arbiters.pods.retain(|name, _| name.ends_with('0'));
+                world.power_off("machine-1");
+                world.scheduler.not_ready.clear();
+            }),
+            (12, |world| world.power_on("machine-1")),
+        ],
+    },
+    Scenario {
         name: "to standalone mode, and on to two shards",
         before: with_arbiters,
         then: &[

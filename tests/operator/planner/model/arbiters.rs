@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast::facts::{ContainerFact, NodeView, PodFact};
+use holdfast::facts::{ContainerFact, NodeView, Obstacle, ObstacleKind, PodFact};
 use holdfast::plan::Address;
 use holdfast::resources::{Kind, arbiter_pod_name};
 use holdfast_wire::id::NodeId;
@@ -68,7 +68,9 @@ impl World {
             self.arbiters.voters = Voters::default();
         }
         let voters = &self.arbiters.voters;
-        let is_whole = self.pods.values().all(|pod| pod.node.is_some_and(|n| self.nodes[&n].alive));
+        let mut running = self.nodes.values().filter(|node| node.alive).peekable();
+        let is_whole = running.peek().is_some()
+            && running.flat_map(|node| node.known.keys()).all(|id| self.nodes[id].alive);
         let is_fenced = is_whole || !voters.has_primaries() && self.has_arbiter_majority();
         if is_fenced && self.has_majority_in(&voters.newest()) {
             self.arbiters.voters = voters.completed();
@@ -160,6 +162,17 @@ impl World {
             }
         };
         self.arbiters.pods.iter().zip(0..).map(fact).collect()
+    }
+
+    pub(super) fn arbiter_obstacle(&self) -> Option<Obstacle> {
+        let has_room =
+            (0..self.machines).any(|n| !self.scheduler.cordoned.contains(&format!("machine-{n}")));
+        let exist = self.objects.contains_key(&(Kind::StatefulSet, "cache-arbiter".to_owned()));
+        (exist && !has_room && self.arbiters.pods.len() < 3).then(|| Obstacle {
+            kind: ObstacleKind::Unschedulable,
+            about: "Pod cache-arbiter-0".to_owned(),
+            reason: "Unschedulable".to_owned(),
+        })
     }
 
     pub(super) fn meet_arbiter(&mut self, node: NodeId, other: &Address) -> Result<(), String> {

@@ -63,6 +63,7 @@ impl World {
             stateful_sets: self.set_facts(),
             pods: names.iter().map(|name| self.pod_fact(name)).collect(),
             arbiters: self.arbiter_facts(),
+            arbiter_obstacle: self.arbiter_obstacle(),
             departed: departed.cloned().collect(),
             volumes: self.volume_facts(),
             objects: self.object_facts(),
