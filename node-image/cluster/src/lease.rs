@@ -347,9 +347,10 @@ impl Node {
     fn knows_as_owner(&self, asked: &lease::Lease) -> bool {
         let Some(peer) = self.peers.get(&asked.sender) else { return false };
         let voted = |(_, at): (NodeId, Millis)| self.now.since(at) < HOLD_OURS_MS;
-        // Otherwise a restart could make this node recognize the predecessor again.
+        // Otherwise a restart could make this node recognize the predecessor again. An arbiter's
+        // grant counts as soon as the owner adds its set, which may be before it hears of that.
         let is_stored = self.durable >= peer.owner_by.min(self.ticket)
-            || !self.voters().has_arbiters()
+            || !(self.config.arbiter || self.voters().has_arbiters())
             || self.config.is(Mutant::GrantsBeforePersist);
         self.leases.voter_since.is_some()
             && is_stored

@@ -54,8 +54,9 @@ impl Lists {
     /// Copies the primary's lists to this replica.
     pub fn copy(&mut self, primary: &Self) {
         (self.now, self.is_early_copy) = (primary.now, primary.held == [0; COUNT]);
-        for (held, now) in self.held.iter_mut().zip(self.now) {
-            *held = now.max(*held);
+        for (at, held) in self.held.iter_mut().enumerate() {
+            // What a replaced primary appends until its lease expires is already counted as lost.
+            *held = primary.now[at].min(primary.held[at]).max(*held);
         }
     }
 }
@@ -138,6 +139,19 @@ pub fn bits(mask: u16) -> impl Iterator<Item = usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_may_drop_what_it_copied_from_a_replaced_primary() {
+        let mut hosts: Vec<Host> = (0..3).map(Host::new).collect();
+        let mut truth = Acknowledged::default();
+        truth.take_over(0, 1, 1, &mut hosts).unwrap();
+        truth.take_over(1, 2, 1, &mut hosts).unwrap();
+        truth.append(0, &mut hosts[0], 1);
+        for source in [hosts[0].lists, hosts[1].lists] {
+            hosts[2].lists.copy(&source);
+        }
+        assert_eq!((truth.take_over(2, 3, 1, &mut hosts), truth.lost), (Ok(()), 1));
+    }
 
     #[test]
     fn who_serves_less_than_it_held_is_found_and_a_late_replica_is_not() {

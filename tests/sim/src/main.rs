@@ -37,6 +37,7 @@ struct Args {
 
 /// Regression seeds, each with the invariant that it once broke.
 const CORPUS: &str = include_str!("../corpus.txt");
+const CORPUS_SMALL: &str = include_str!("../corpus-small.txt");
 
 fn main() -> ExitCode {
     let args = Args::parse();
@@ -69,8 +70,9 @@ fn replay(seed: u64, is_small: bool) -> bool {
 }
 
 /// The seeds of the corpus: the first word of each line that is not a comment.
-fn corpus() -> impl Iterator<Item = u64> {
-    CORPUS.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok())
+fn corpus(is_small: bool) -> impl Iterator<Item = u64> {
+    let text = if is_small { CORPUS_SMALL } else { CORPUS };
+    text.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok())
 }
 
 /// Simulates seeds on several threads until all are finished or `done` returns true.
@@ -96,7 +98,7 @@ fn simulate_all(
 
 fn run(first: u64, count: u64, jobs: usize, is_small: bool) -> bool {
     let start = Instant::now();
-    let seeds: Vec<u64> = corpus().filter(|_| !is_small).chain(first..first + count).collect();
+    let seeds: Vec<u64> = corpus(is_small).chain(first..first + count).collect();
     let total = Mutex::new((Coverage::default(), 0));
     simulate_all(&seeds, jobs, (None, is_small), |result| {
         let Ok(mut total) = total.lock() else { return true };
