@@ -315,7 +315,7 @@ fn describe_shard(cluster: &ValidatedCluster, topology: &Topology<'_>, shard: u1
     replicas.sort_by_key(|replica| (replica.pod.shard, replica.pod.ordinal));
     let synced = replicas.iter().filter(|replica| replica.is_synced()).count();
     let health = match synced {
-        _ if !leader.is_serving_primary() => "Down",
+        _ if !leader.is_serving_primary() || leader.lacks_arbiters() => "Down",
         _ if shard >= cluster.shards => "Draining",
         _ if leader.slots.is_empty() => "Joining",
         0 if cluster.replicas_per_shard > 0 && replicas.is_empty() => "NoReplica",

@@ -262,6 +262,9 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             let id = node_id.to_string();
             vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
+        Step::Abandon { on, node_id } => {
+            vec![command_or(on, &["HOLDFAST", "ABANDON", &node_id.to_string()], &[])]
+        }
         Step::SetVoters { on, arbiters } => vec![voters(on, *arbiters)],
         Step::SetConfigEpoch { on, epoch } => set_config_epoch(on, *epoch),
         Step::AddSlots { on, slots, lost } => {

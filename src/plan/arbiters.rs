@@ -17,11 +17,11 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{NodeState, PeerState};
 use holdfast_wire::voters::{self, ARBITERS, VoterSet, Voters};
 
-use super::topology::{self, Member, Topology};
+use super::topology::{self, Leader, Member, Topology};
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::QuorumLoss;
 use crate::facts::{Observed, PodFact};
-use crate::resources::{Object, arbiter_objects, arbiters_name};
+use crate::resources::{Object, arbiter_objects, arbiters_name, pod_name};
 use crate::validate::ValidatedCluster;
 pub(super) use pods::are_current;
 
@@ -163,21 +163,37 @@ pub(super) fn change_voters(context: &Context<'_>, to_arbiters: bool, plan: &mut
 
 /// Without a majority of the old arbiters, a change needs every data node. So those that own no
 /// slots and do not run are forgotten. Such a node can do nothing until it is introduced again,
-/// because its voters are gone: no silent pod is left in which one of them could run.
+/// because its voters are gone: no silent pod is left in which one of them could run. Its
+/// shard's primary comes first, and takes an epoch that keeps the slots when the node returns.
 fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
     let (topology, observed) = (&context.topology, context.observed);
     let may_run =
         |pod: &PodFact| pod.view.state().is_none() && !pod.container.running_id.is_empty();
-    if context.cluster.quorum_loss != QuorumLoss::Auto
-        || observed.all_pods().any(may_run)
-        || topology.members.values().any(|member| member.for_ms < RETURN_MS)
-    {
-        return;
-    }
+    let obstacle = if observed.all_pods().any(may_run) {
+        Some("if their Kubernetes node is off, taint it out-of-service")
+    } else if context.cluster.quorum_loss != QuorumLoss::Auto {
+        Some("to go on without it, set spec.failover.quorumLoss to Auto")
+    } else {
+        let is_early = topology.members.values().any(|member| member.for_ms < RETURN_MS);
+        is_early.then_some("waiting up to a minute, because it may have newer writes")
+    };
     let stopped = topology.heard.values().filter(|node| node.slots.is_empty() && !node.connected);
     for node in stopped.filter(|node| topology.replicas_of(node.id).next().is_none()) {
-        let members = topology.members.values().filter(|one| one.peers.contains_key(&node.id));
-        plan.steps.extend(members.map(|on| Step::Forget { on: on.address(), node_id: node.id }));
+        let (node_id, Some((shard, ordinal))) = (node.id, node.place) else { continue };
+        let Leader::Member(leader) = topology.leader(shard) else { continue };
+        if let Some(obstacle) = obstacle {
+            let message = format!("the pod is down, and so are most voting arbiters; {obstacle}");
+            plan.wait(
+                WaitingFor::Arbiters,
+                &pod_name(&context.cluster.name, shard, ordinal),
+                message,
+            );
+        } else if !leader.peers.contains_key(&node_id) {
+            let members = topology.members.values().filter(|one| one.peers.contains_key(&node_id));
+            plan.steps.extend(members.map(|on| Step::Forget { on: on.address(), node_id }));
+        } else if leader.is_serving_primary() {
+            plan.steps.push(Step::Abandon { on: leader.address(), node_id });
+        }
     }
 }
 

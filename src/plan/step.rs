@@ -287,6 +287,13 @@ pub enum Step {
         /// The slots.
         slots: SlotSet,
     },
+    /// `HOLDFAST ABANDON`: forget a stopped node that lost arbiters may have elected.
+    Abandon {
+        /// The primary of its shard.
+        on: Address,
+        /// The stopped node.
+        node_id: NodeId,
+    },
     /// `HOLDFAST VOTERS`. The nodes complete the change by themselves.
     SetVoters {
         /// The node that gets the command.

@@ -189,6 +189,13 @@ impl Member<'_> {
         self.is_ready() && self.state.role == NodeRole::Primary
     }
 
+    /// Whether it owns slots, but does not serve them for lack of a majority of its arbiters.
+    pub(crate) fn lacks_arbiters(&self) -> bool {
+        let has_arbiters =
+            self.state.voting.as_ref().is_some_and(|view| view.voters.has_arbiters());
+        has_arbiters && !self.slots.is_empty() && !self.state.cluster_ok
+    }
+
     /// Whether its files, if it keeps any, hold its data and can be written.
     pub(crate) fn is_durable(&self) -> bool {
         let state = self.state;

@@ -255,6 +255,9 @@ fn notes(cluster: &RedisCluster, next: &RedisClusterSpec) -> Vec<String> {
     }
     if next.mode != spec.mode {
         notes.push("the change of spec.mode will close all client connections".to_owned());
+        if next.mode == crate::api::Mode::Cluster {
+            notes.push("it will be blocked while a database other than 0 has keys".to_owned());
+        }
     }
     if replicas == 0 && replaces_volumes(spec, next) {
         notes.push("the new volumes will be blocked until every shard has a replica".to_owned());

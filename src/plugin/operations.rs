@@ -80,7 +80,12 @@ pub(super) async fn restart(
     let before = session.cluster(name).await?.status.unwrap_or_default().target_revision;
     annotate(session, name, ANNOTATION_RESTART, &Timestamp::now().to_string()).await?;
     follow(session, name, timeout, "all pods were restarted", |_, status| {
-        status.target_revision != before && is_uniform(status)
+        // The revisions are those of the data pods. The arbiters restart after them.
+        let is_pending = status.conditions.iter().any(|one| one.reason == "ArbitersPending");
+        status.target_revision != before
+            && is_uniform(status)
+            && status.phase != "Updating"
+            && !is_pending
     })
     .await
 }
@@ -203,7 +208,7 @@ fn fence_edit(
         shard < cluster.spec.shards && ordinal <= u16::from(cluster.spec.replicas_per_shard)
     };
     if wished && !parse_pod_name(&name, pod).is_some_and(is_there) {
-        return Err(PluginError::Order(format!("{name} has no pod {pod}")));
+        return Err(PluginError::Order(format!("{name} has no data pod {pod}")));
     }
     let value = (!fenced.is_empty()).then(|| json!(fenced).to_string());
     // Somebody else may fence another pod at the same time.

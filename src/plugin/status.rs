@@ -132,6 +132,12 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
             secret => format!("password in Secret {secret} (key {})", endpoints.password_key),
         };
         let _ = writeln!(text, "Clients: {}, {login}", endpoints.service);
+        if !endpoints.replicas.is_empty() {
+            let _ = writeln!(text, "Standalone mode; reads from replicas: {}", endpoints.replicas);
+        }
+        if let Some(binding) = &status.binding {
+            let _ = writeln!(text, "Connection Secret: {}", binding.name);
+        }
         if !endpoints.external.is_empty() {
             let _ = writeln!(text, "External clients: {}", endpoints.external.join(", "));
         }

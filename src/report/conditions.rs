@@ -13,7 +13,6 @@ use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
 use crate::api::conditions::ConditionType;
 use crate::facts::Observed;
-use crate::plan::arbiters::Voting;
 use crate::plan::memory::Settings;
 use crate::plan::topology::{Leader, Member, Topology};
 use crate::plan::{Plan, Step, Waiting, WaitingFor};
@@ -148,15 +147,10 @@ impl<'f, 'a> Facts<'f, 'a> {
         if !self.topology.is_covered() {
             return no("SlotsNotServed", "some slots are not served");
         }
-        let is_down = |one: &Member<'_>| !one.slots.is_empty() && !one.state.cluster_ok;
-        if Voting::new(self.observed, self.topology).voters.has_arbiters()
-            && self.topology.members.values().any(is_down)
-        {
-            return no(
-                "ArbitersUnreachable",
-                "a primary does not serve until it reaches 2 of the 3 arbiters; check their pods \
-                 and Kubernetes nodes",
-            );
+        if self.topology.members.values().any(Member::lacks_arbiters) {
+            let cause = self.waiting(&[WaitingFor::Arbiters]).map(|cause| format!(". {cause}"));
+            let message = "a primary does not reach 2 of the 3 voting arbiters".to_owned();
+            return (false, "ArbitersUnreachable", message + &cause.unwrap_or_default());
         }
         match disk_fault(self.topology, |one| !one.slots.is_empty() && one.state.refuses_writes) {
             Some(message) => (false, "DiskWriteFailed", message),

@@ -115,6 +115,14 @@ fn of_step(step: &Step) -> Option<EventNote> {
             let voters = if arbiters.is_some() { "three arbiters" } else { "the primaries" };
             note(false, "VotersChanging", format!("making {voters} the voters"))
         }
+        Step::Abandon { on, node_id } => note(
+            true,
+            "NodeAbandoned",
+            format!(
+                "{} goes on without {node_id}; writes that only that node has are lost",
+                on.pod
+            ),
+        ),
         Step::Forget { node_id, .. } => note(
             false,
             "NodeForgotten",

@@ -33,6 +33,9 @@ impl Facts<'_, '_> {
         let pending = self.waiting(&[WaitingFor::Arbiters]);
         match pending.filter(|_| are_enabled(self.cluster, self.observed)) {
             Some(waiting) => (false, "ArbitersPending", waiting.message.clone()),
+            None if voting.voters.has_arbiters() => {
+                no("ArbitersPending", "an arbiter is missing, or the voters are changing")
+            }
             None => no(
                 "FewerThanThreeShards",
                 "elections need at least 3 shards, or replicas and spec.arbiters.enabled, so \

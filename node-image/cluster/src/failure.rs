@@ -249,6 +249,8 @@ impl Node {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.fail_since = None;
             peer.pfail = false;
+            // Withdraw our report, or it would add up with one later suspicion to a majority.
+            peer.cleared = Some(self.now);
             if teaches {
                 peer.pulse.was_late();
             }

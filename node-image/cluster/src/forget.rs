@@ -17,6 +17,9 @@ const FORGET_MS: u64 = 60_000;
 /// The longest ban that another node may request.
 const FORGET_MS_MAX: u64 = 3_600_000;
 
+/// More epochs than several days of failed elections use up.
+const UNHEARD_EPOCHS: u64 = 1 << 20;
+
 impl Node {
     /// `CLUSTER FORGET`.
     pub(crate) fn forget(&mut self, id: NodeId) -> Result<Reply, String> {
@@ -34,6 +37,21 @@ impl Node {
         self.forget_for(id, FORGET_MS);
         self.broadcast_pong();
         Ok(Reply::Ok)
+    }
+
+    /// `HOLDFAST ABANDON`. Voters that are lost may have elected this member without our knowledge.
+    /// With a higher epoch, it would erase all later writes whenever it returned.
+    pub(crate) fn abandon(&mut self, id: NodeId) -> Result<Reply, String> {
+        if self.peers.contains_key(&id) {
+            if !self.is_primary() || self.lame || self.slots.has_slots(id) {
+                return Err("ERR Only a primary with data can abandon a node without slots".into());
+            }
+            self.may_take_epoch()?;
+            self.close_gate();
+            self.current_epoch = self.highest_epoch().saturating_add(UNHEARD_EPOCHS);
+            self.config_epoch = self.current_epoch;
+        }
+        self.forget(id)
     }
 
     fn forget_for(&mut self, id: NodeId, ms: u64) {

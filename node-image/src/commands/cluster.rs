@@ -266,8 +266,8 @@ fn must_be_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
 /// Forwards a subcommand to the cluster state machine on the bus thread.
 fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let command = parse(args.get(1..).unwrap_or_default());
-    // Standalone mode needs these two for a manual recovery.
-    let recovers = matches!(command, Ok(ClusterCommand::Failover(_) | ClusterCommand::Forget(_)));
+    // Standalone mode needs this one for a manual recovery.
+    let recovers = matches!(command, Ok(ClusterCommand::Failover(_)));
     if !(recovers && ctx.core.is_cluster()) {
         must_be_cluster(ctx)?;
     }

@@ -214,7 +214,13 @@ fn read_parts(names: &[u8]) -> Result<Parts, CommandError> {
     Ok(parts)
 }
 
+const ROLES_ARE_MANAGED: CommandError =
+    CommandError::new("ERR Roles are assigned automatically; use kubectl holdfast failover");
+
 fn replicaof(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    if ctx.core.standalone.is_on() {
+        return Err(ROLES_ARE_MANAGED);
+    }
     if ctx.core.is_cluster() {
         return Err(CommandError::new("ERR REPLICAOF not allowed in cluster mode."));
     }
@@ -275,6 +281,9 @@ fn role(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 /// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`
 fn failover_command(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    if ctx.core.standalone.is_on() {
+        return Err(ROLES_ARE_MANAGED);
+    }
     if ctx.core.is_cluster() {
         return Err(CommandError::new(
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.",

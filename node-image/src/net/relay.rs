@@ -8,7 +8,7 @@
 //! remaining replies still reach the client. Cutting it could lose an element that BRPOP has
 //! already removed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
@@ -188,6 +188,7 @@ impl Relaying {
     fn run(mut self, mailbox: &Receiver<Request>) {
         let (mut events, mut buffer) = (Events::with_capacity(1024), vec![0; READ_BYTES]);
         let (mut due, mut deadline, mut finishes) = (Vec::new(), None, false);
+        let mut served = HashSet::new();
         while !(finishes && self.pairs.is_empty()) {
             let left = deadline.map(|at: Instant| at.saturating_duration_since(Instant::now()));
             let wait = if due.is_empty() { left } else { Some(Duration::ZERO) };
@@ -215,9 +216,9 @@ impl Relaying {
                 }
             }
             let before = self.pairs.len();
-            due.sort_unstable();
-            due.dedup();
-            due.retain(|id| self.serve(*id, &mut buffer));
+            // In the order of arrival, which is the order in which the primary would run them.
+            served.clear();
+            due.retain(|id| served.insert(*id) && self.serve(*id, &mut buffer));
             if deadline.is_some_and(|at| at <= Instant::now()) {
                 self.pairs.retain(|_, pair| pair.deadline.is_none_or(|at| at > Instant::now()));
                 deadline = self.next_deadline();

@@ -89,25 +89,29 @@ fn new_arbiters_take_over_after_all_were_lost() {
 }
 
 #[test]
-fn a_primary_that_was_forgotten_with_its_arbiters_acknowledges_nothing_and_can_rejoin() {
+fn an_abandoned_primary_acknowledges_nothing_and_rejoins_without_erasing_later_writes() {
     let mut cluster = Cluster::create(1, 1, &["--appendonly", "yes"]);
     let arbiters = add_arbiters(&cluster);
-    let [old, new] = &mut cluster.nodes[..] else { unreachable!() };
-    accepts_writes(old);
-    let forget = format!("CLUSTER FORGET {}", old.state().node_id);
+    let [survivor, lost] = &mut cluster.nodes[..] else { unreachable!() };
+    let abandon = format!("HOLDFAST ABANDON {}", lost.state().node_id);
+    // The survivor never hears of this election.
+    survivor.kill();
+    accepts_writes(lost);
     drop(arbiters);
-    old.kill();
-    for command in ["CLUSTER FAILOVER TAKEOVER", &forget, "HOLDFAST VOTERS PRIMARIES"] {
-        assert_eq!(new.control().text(command), "OK");
+    lost.kill();
+    survivor.restart();
+    for command in [&abandon, &abandon, "HOLDFAST VOTERS PRIMARIES"] {
+        assert_eq!(survivor.control().text(command), "OK");
     }
-    accepts_writes(new);
-    old.restart();
+    eventually("it serves", || survivor.ask("SET later kept") == "OK");
+    lost.restart();
     // Longer than a restarted primary waits before it serves.
     for _ in 0..30 {
-        assert_ne!(old.ask("SET {bar}key stale"), "OK");
+        assert_ne!(lost.ask("SET later stale"), "OK");
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
-    let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", old.port, old.bus_port);
-    assert_eq!(new.control().text(&meet), "OK");
-    eventually("it replicates", || old.state().link_up);
+    let meet = format!("CLUSTER MEET 127.0.0.1 {} {}", lost.port, lost.bus_port);
+    assert_eq!(survivor.control().text(&meet), "OK");
+    eventually("it replicates", || lost.state().link_up);
+    assert_eq!(survivor.ask("GET later"), "kept");
 }

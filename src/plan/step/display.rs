@@ -52,6 +52,7 @@ impl Step {
                 write!(f, "adopt the volume of former cluster {former} on {on}")
             }
             Self::Meet { on, other, .. } => write!(f, "make {on} meet {other} at {}", other.ip),
+            Self::Abandon { on, node_id } => write!(f, "make {on} abandon {node_id}"),
             Self::Forget { on, node_id } => write!(f, "make {on} forget {node_id}"),
             Self::GiveUp { on, node_id, proof } => {
                 write!(f, "make {on} forget {node_id} and free its slots, because {proof}")

@@ -88,6 +88,16 @@ pub fn plan(dice: &mut SimRng, phase_ms: u64, lasts_ms_max: u64) -> Vec<(u64, Fa
     plan
 }
 
+/// Requests a manual failover. The replica keeps trying for 5 seconds.
+pub(crate) fn fail_over(
+    world: &mut World,
+    replica: HostId,
+    kind: FailoverKind,
+) -> Result<(), String> {
+    world.failover_until = world.now + 5000;
+    world.tell(replica, ClusterCommand::Failover(kind)).map(drop)
+}
+
 impl Fault {
     /// Injects the fault.
     ///
@@ -202,7 +212,7 @@ impl Fault {
             world.coverage.fault("manual failover");
             FailoverKind::Force
         };
-        world.tell(replica, ClusterCommand::Failover(kind)).map(drop)
+        fail_over(world, replica, kind)
     }
 
     fn partition(self, world: &mut World) {

@@ -176,7 +176,7 @@ pub(crate) fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), Strin
     let healed_from = world.now;
     let bound = HEAL_TIMEOUTS_MAX * world.config.node_timeout_ms;
     // The slow network fault lasts until the last frame that it delayed has arrived.
-    let delays_end = world.network.last_arrival();
+    let delays_end = world.network.last_arrival().max(world.failover_until);
     loop {
         world.run_until(world.now + 100)?;
         if let Err(not_whole) = whole(world) {
@@ -189,7 +189,7 @@ pub(crate) fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), Strin
         }
         let whole_at = world.now;
         world.coverage.heal_ms_max = world.coverage.heal_ms_max.max(whole_at - healed_from);
-        // The cluster must also stay healthy, unless delayed frames were still in flight.
+        // The cluster must also stay healthy, unless frames or a failover were still pending.
         world.run_until(whole_at + stays_ms)?;
         let stayed = whole(world);
         if stayed.is_ok() || whole_at >= delays_end {

@@ -258,7 +258,7 @@ impl Operator {
             world.tell(host, ClusterCommand::Voters(desired))?;
             let has_primary = (0..world.hosts.len()).any(|primary| is_heir(world, host, primary));
             if has_primary && !world.voter_checks.are_leases_off && world.dice.percent(20) {
-                world.tell(host, ClusterCommand::Failover(FailoverKind::Force))?;
+                faults::fail_over(world, host, FailoverKind::Force)?;
             }
         }
         let ms = world.dice.between(10, 400);

@@ -69,6 +69,8 @@ pub struct World {
     pub checks: Checks,
     /// The invariant of the voter sets.
     pub voter_checks: VoterChecks,
+    /// Until when a manual failover that was requested may still take place.
+    pub failover_until: u64,
     /// This is the scenario with arbiters.
     pub is_small: bool,
     /// The writes that were acknowledged to clients.
@@ -103,6 +105,7 @@ impl World {
             coverage: Coverage::default(),
             checks: Checks::default(),
             voter_checks: VoterChecks::default(),
+            failover_until: 0,
             is_small: false,
             truth: Acknowledged::default(),
             config,

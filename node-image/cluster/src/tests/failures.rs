@@ -137,3 +137,20 @@ fn a_failure_that_is_only_remembered_is_not_told_again() {
         |(_, at, packet): &(_, usize, Packet)| *at == 3 && matches!(packet.body, Body::Fail(_));
     assert!(net.node(3).counters().elections > 0 && !net.sent.iter().any(accuses));
 }
+
+/// The report would otherwise add up with one later suspicion to a majority.
+#[test]
+fn a_cleared_failure_is_withdrawn_in_every_heartbeat() {
+    let mut net = Net::cluster(8, 0);
+    let back = net.id(2);
+    net.run(60_000);
+    net.kill(2);
+    net.run_until("FAIL", |net| net.node(0).peers[&back].failed());
+    net.start(2);
+    net.run_until("it is cleared", |net| net.node(0).peers[&back].well());
+    let node = net.hosts[0].node.as_mut().unwrap();
+    for _ in 0..20 {
+        let beat = node.build_heartbeat(None, crate::peer::Kind::Ours);
+        assert!(beat.gossip.iter().any(|entry| entry.node == back));
+    }
+}

@@ -70,8 +70,19 @@ fn a_hibernated_cluster_wakes_from_snapshots_with_every_write() {
 #[test]
 #[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
 fn a_restore_with_statefulsets_keeps_the_writes_that_its_pods_accepted() {
-    let world = World::new("restore");
-    world.create("cache", "shards: 2\nstorage: {size: 1Gi}\npersistence: {mode: aof}");
+    restore("restore", false);
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster (HOLDFAST_E2E_CONTEXT)"]
+fn a_restore_with_statefulsets_gets_new_arbiters() {
+    restore("restore-arbiters", true);
+}
+
+fn restore(test: &str, arbiters: bool) {
+    let world = World::new(test);
+    let spec = "shards: 2\nstorage: {size: 1Gi}\npersistence: {mode: aof}";
+    world.create("cache", &format!("{spec}\narbiters: {{enabled: {arbiters}}}"));
     let load = Load::start(&world, "cache", 2);
     wait_for_writes(&world, &load);
     let kinds = "secret,configmap,serviceaccount,service,statefulset";
@@ -80,7 +91,8 @@ fn a_restore_with_statefulsets_keeps_the_writes_that_its_pods_accepted() {
     saved.push(world.object("cache").unwrap());
     world.kubectl(&["delete", "rediscluster", "cache", "--cascade=foreground"]);
     for object in saved {
-        if object["kind"] == "RedisCluster" {
+        // Only the operator can make the restored arbiters the voters.
+        if object["kind"] == "RedisCluster" && !arbiters {
             wait_for_writes(&world, &load);
         }
         let old = object["metadata"].take();

@@ -57,6 +57,10 @@ fn job(name: &str, namespace: &str, monitor: &Value, endpoint: &Value) -> Value 
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let target = |pod: &Value| {
         let (container, pod_labels) = (&pod["spec"]["containers"][0], &pod["metadata"]["labels"]);
+        for term in list(&monitor["selector"]["matchExpressions"]) {
+            assert_eq!(term["operator"], "Exists");
+            pod_labels.get(term["key"].as_str()?)?;
+        }
         let port = list(&container["ports"]).into_iter().find(|p| p["name"] == endpoint["port"])?;
         let address = format!("{}:{}", pod["status"]["podIP"].as_str()?, port["containerPort"]);
         let mut labels = json!({

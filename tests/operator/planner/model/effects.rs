@@ -80,7 +80,9 @@ impl World {
             Step::Adopt { on, former } => self.adopt(on, former),
             Step::SetVoters { on, arbiters } => self.at(on).map(|_| self.set_voters(*arbiters)),
             Step::Meet { on, other, .. } => self.meet(on, other),
-            Step::Forget { on, node_id } => self.forget(on, *node_id),
+            Step::Forget { on, node_id } | Step::Abandon { on, node_id } => {
+                self.forget(on, *node_id)
+            }
             Step::GiveUp { on, node_id, .. } => self.give_up(on, *node_id),
             Step::SetConfigEpoch { on, epoch } => {
                 let id = self.at(on)?;
