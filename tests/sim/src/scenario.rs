@@ -189,15 +189,26 @@ pub(crate) fn become_whole(world: &mut World, stays_ms: u64) -> Result<(), Strin
         }
         let whole_at = world.now;
         world.coverage.heal_ms_max = world.coverage.heal_ms_max.max(whole_at - healed_from);
+        // A primary that is still flagged as failed may only be using up its last lease, and a
+        // short stay can end before the flag is cleared.
+        let is_flagged = stays_ms <= 2 * world.config.lease_ms && has_failed_owner(world);
         // The cluster must also stay healthy, unless frames or a failover were still pending.
         world.run_until(whole_at + stays_ms)?;
         let stayed = whole(world);
-        if stayed.is_ok() || whole_at >= delays_end {
+        if stayed.is_ok() || whole_at >= delays_end && !is_flagged || whole_at - healed_from > bound
+        {
             return stayed.map_err(|not_whole| {
                 format!("L1: the cluster recovered, but did not stay healthy: {not_whole}")
             });
         }
     }
+}
+
+fn has_failed_owner(world: &World) -> bool {
+    let hosts = (0..world.hosts.len()).filter(|host| !world.hosts[*host].is_retired);
+    hosts.filter_map(|host| world.routing(host)).any(|map| {
+        SAMPLES.iter().filter_map(|slot| map.owner(Slot(*slot))).any(|owner| owner.failed)
+    })
 }
 
 /// Forms the cluster: assigns slots, introduces the hosts and configures replicas.
