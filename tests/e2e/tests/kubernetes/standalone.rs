@@ -45,6 +45,8 @@ fn every_address_leads_to_one_server_that_hibernates_and_grows_into_a_cluster() 
         said.read_line(&mut line).unwrap();
         let port = line.split([':', ' ']).nth(3).unwrap().parse().unwrap();
         assert_eq!(ask(("127.0.0.1", port), &password, &count), "1");
+        drop(tunnel.stdin.take());
+        tunnel.wait().unwrap();
     }
     let replicas = world.service_ip("cache-replicas");
     let at_replicas = |commands: &[&str]| ask((&replicas, 6379), &password, commands);

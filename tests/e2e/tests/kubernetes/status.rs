@@ -47,6 +47,9 @@ fn a_scale_out_that_a_quota_refuses_is_explained_and_can_be_taken_back() {
     assert!(world.condition("cache", "Ready").contains("exceeded quota: few"));
     world.edit("cache", json!({"shards": 1}));
     world.wait_ready("cache", PATIENCE);
-    assert_eq!(world.kubectl(&["get", "statefulsets", "-o=name"]), "statefulset.apps/cache-0\n");
+    let of_shards = ["get", "statefulsets", "-l=holdfast.dev/shard", "-o=name"];
+    assert_eq!(world.kubectl(&of_shards), "statefulset.apps/cache-0\n");
+    world.wait_for_condition("cache", "QuorumSize", "False ArbitersBlocked");
+    assert!(world.condition("cache", "QuorumSize").contains("exceeded quota: few"));
     world.end();
 }

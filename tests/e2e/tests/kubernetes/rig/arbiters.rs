@@ -33,6 +33,7 @@ fn two_shards_fail_over_without_the_operator() {
 }
 
 fn fail_over(test: &str, shards: u16, mode: &str) {
+    type Action<'a> = &'a dyn Fn(&Pod);
     let world = World::on_rig(test);
     let spec = "storage: {size: 1Gi}\nscheduling: {spread: {node: Required}}";
     world.create("cache", &format!("shards: {shards}\nmode: {mode}\n{spec}"));
@@ -42,16 +43,13 @@ fn fail_over(test: &str, shards: u16, mode: &str) {
         // Clients still reach both sides.
         let others = machines.iter().filter(|other| **other != pod.machine);
         let from = others.flat_map(|other| ["--from", other]);
-        run(
-            &fault_tool("cut"),
-            &Vec::from_iter(["node", &pod.machine].into_iter().chain(from)),
-            None,
-        );
+        let args: Vec<&str> = ["node", &pod.machine].into_iter().chain(from).collect();
+        run(&fault_tool("cut"), &args, None);
     };
     // Replace the pod, or the kubelet's restart backoff would grow with each kill.
     let renew = |pod: &Pod| drop(world.kubectl(&["delete", "pod", &pod.name]));
     let on_machine = |tool| move |pod: &Pod| do_to_machine(tool, &pod.machine);
-    let faults: [(&str, [&dyn Fn(&Pod); 2]); 3] = [
+    let faults: [(&str, [Action<'_>; 2]); 3] = [
         ("process killed", [&|pod| world.kill_now(&pod.name), &renew]),
         ("Kubernetes node cut off", [&cut, &on_machine("heal")]),
         ("Kubernetes node crashed", [&on_machine("crash"), &on_machine("restart")]),

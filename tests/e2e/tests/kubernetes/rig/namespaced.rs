@@ -63,7 +63,10 @@ fn live_a_whole_life(world: &World) {
     world.change("cache", json!({ "networking": less }));
     load.finish(world, "cache", &[]).assert_unharmed();
     world.kubectl(&["delete", "rediscluster", "cache", "--timeout=120s"]);
-    assert_eq!(world.kubectl(&["get", "pods,pvc", "-o=name"]), "");
+    assert_eq!(world.kubectl(&["get", "pods,pvc", "-l=holdfast.dev/shard", "-o=name"]), "");
+    world.wait("the arbiters are collected", holdfast_e2e::world::PATIENCE, || {
+        world.kubectl(&["get", "pods,pvc", "-o=name"]).is_empty().then_some(())
+    });
     let operators = "--selector=app.kubernetes.io/component=operator";
     let logs = run("kubectl", &["-n", OPERATORS, "logs", operators, "--tail=-1"], None);
     assert!(logs.contains("cache") && !logs.contains("forbidden"), "{logs}");
