@@ -263,7 +263,9 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
         Step::Abandon { on, node_id } => {
-            vec![command_or(on, &["HOLDFAST", "ABANDON", &node_id.to_string()], &[])]
+            let id = node_id.to_string();
+            let both = [["HOLDFAST", "SUPERSEDE", &id], ["CLUSTER", "FORGET", &id]];
+            both.map(|words| command_or(on, &words, &[])).into()
         }
         Step::SetVoters { on, arbiters } => vec![voters(on, *arbiters)],
         Step::SetConfigEpoch { on, epoch } => set_config_epoch(on, *epoch),

@@ -20,7 +20,7 @@ use holdfast_wire::voters::{self, ARBITERS, VoterSet, Voters};
 use super::topology::{self, Leader, Member, Topology};
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::QuorumLoss;
-use crate::facts::{Observed, PodFact};
+use crate::facts::{Observed, Obstacle, ObstacleKind, PodFact};
 use crate::resources::{Object, arbiter_objects, arbiters_name, pod_name};
 use crate::validate::ValidatedCluster;
 pub(super) use pods::are_current;
@@ -90,6 +90,22 @@ fn are_desired(context: &Context<'_>) -> bool {
         && (context.cluster.shards < 3 || exist && context.topology.voters() < 3)
         && (exist || !context.topology.members.is_empty())
         && too_old(context).is_none()
+        && !are_in_the_way(context)
+}
+
+/// Whether arbiters that the spec does not ask for, and that cannot all run, may hold the quota or
+/// the room that a data pod is waiting for.
+fn are_in_the_way(context: &Context<'_>) -> bool {
+    let observed = context.observed;
+    context.cluster.arbiters.is_none()
+        && data_pod_without_room(observed).is_some()
+        && !context.voting.voters.has_arbiters()
+        && (observed.arbiter_obstacle.is_some() || observed.arbiter_set().is_none())
+}
+
+pub(crate) fn data_pod_without_room(observed: &Observed) -> Option<&Obstacle> {
+    let kinds = [ObstacleKind::PodRefused, ObstacleKind::Unschedulable];
+    observed.obstacles.iter().find(|obstacle| kinds.contains(&obstacle.kind))
 }
 
 /// Whether shards must not be drained yet, because too few primaries would be left to vote.
@@ -180,7 +196,11 @@ fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
     let stopped = topology.heard.values().filter(|node| node.slots.is_empty() && !node.connected);
     for node in stopped.filter(|node| topology.replicas_of(node.id).next().is_none()) {
         let (node_id, Some((shard, ordinal))) = (node.id, node.place) else { continue };
-        let Leader::Member(leader) = topology.leader(shard) else { continue };
+        let leader = match topology.leader(shard) {
+            Leader::Member(leader) if leader.peers.contains_key(&node_id) => Some(leader),
+            Leader::Member(_) | Leader::Nobody => None,
+            Leader::Absent => continue,
+        };
         if let Some(obstacle) = obstacle {
             let message = format!("the pod is down, and so are most voting arbiters; {obstacle}");
             plan.wait(
@@ -188,10 +208,10 @@ fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
                 &pod_name(&context.cluster.name, shard, ordinal),
                 message,
             );
-        } else if !leader.peers.contains_key(&node_id) {
+        } else if leader.is_none() {
             let members = topology.members.values().filter(|one| one.peers.contains_key(&node_id));
             plan.steps.extend(members.map(|on| Step::Forget { on: on.address(), node_id }));
-        } else if leader.is_serving_primary() {
+        } else if let Some(leader) = leader.filter(|one| one.is_serving_primary()) {
             plan.steps.push(Step::Abandon { on: leader.address(), node_id });
         }
     }

@@ -287,7 +287,7 @@ pub enum Step {
         /// The slots.
         slots: SlotSet,
     },
-    /// `HOLDFAST ABANDON`: forget a stopped node that lost arbiters may have elected.
+    /// `HOLDFAST SUPERSEDE`, then forget a stopped node that lost arbiters may have elected.
     Abandon {
         /// The primary of its shard.
         on: Address,

@@ -149,7 +149,8 @@ impl<'f, 'a> Facts<'f, 'a> {
         }
         if self.topology.members.values().any(Member::lacks_arbiters) {
             let cause = self.waiting(&[WaitingFor::Arbiters]).map(|cause| format!(". {cause}"));
-            let message = "a primary does not reach 2 of the 3 voting arbiters".to_owned();
+            let message =
+                "a primary is starting, or does not reach 2 of the 3 voting arbiters".to_owned();
             return (false, "ArbitersUnreachable", message + &cause.unwrap_or_default());
         }
         match disk_fault(self.topology, |one| !one.slots.is_empty() && one.state.refuses_writes) {

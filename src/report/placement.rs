@@ -7,7 +7,7 @@ use super::events::{EventNote, note};
 use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
 use crate::facts::{Domain, PodFact, Voters};
-use crate::plan::arbiters::{Voting, are_enabled};
+use crate::plan::arbiters::{Voting, are_enabled, data_pod_without_room};
 use crate::plan::{Distribution, WaitingFor};
 
 /// The waits for a pod whose Kubernetes node is lost.
@@ -31,10 +31,14 @@ impl Facts<'_, '_> {
             return (false, "ArbitersBlocked", format!("{obstacle}. {remedy}"));
         }
         let pending = self.waiting(&[WaitingFor::Arbiters]);
-        match pending.filter(|_| are_enabled(self.cluster, self.observed)) {
+        let are_enabled = are_enabled(self.cluster, self.observed);
+        match pending.filter(|_| are_enabled) {
             Some(waiting) => (false, "ArbitersPending", waiting.message.clone()),
             None if voting.voters.has_arbiters() => {
                 no("ArbitersPending", "an arbiter is missing, or the voters are changing")
+            }
+            None if are_enabled && data_pod_without_room(self.observed).is_some() => {
+                no("ArbitersPending", "arbiters start once every data pod is scheduled")
             }
             None => no(
                 "FewerThanThreeShards",

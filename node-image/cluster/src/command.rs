@@ -80,8 +80,8 @@ pub enum ClusterCommand {
     /// `HOLDFAST ADOPT id`: reassigns the volume from the cluster with this id to the configured
     /// cluster.
     Adopt(ClusterId),
-    /// `HOLDFAST ABANDON id`: a primary forgets a node, and overrides any claim that it may have.
-    Abandon(NodeId),
+    /// `HOLDFAST SUPERSEDE id`: a primary overrides any claim that a stopped node may have.
+    Supersede(NodeId),
     /// `HOLDFAST VOTERS`: begins a change of the voters to these arbiters, or to the primaries.
     Voters(Option<[NodeId; holdfast_wire::voters::ARBITERS]>),
     /// `REPLICATE id`.

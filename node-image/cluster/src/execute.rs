@@ -59,7 +59,7 @@ impl Node {
                 self.start_handshake(ip, port, bus_port, true, false);
                 Ok(Reply::Ok)
             }
-            ClusterCommand::Abandon(id) => self.abandon(id),
+            ClusterCommand::Supersede(id) => self.supersede(id),
             ClusterCommand::Forget(id) => self.forget(id),
             ClusterCommand::AddSlots(slots) => self.add_slots(&slots),
             ClusterCommand::DelSlots(slots) => self.del_slots(&slots),

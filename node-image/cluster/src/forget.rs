@@ -39,19 +39,18 @@ impl Node {
         Ok(Reply::Ok)
     }
 
-    /// `HOLDFAST ABANDON`. Voters that are lost may have elected this member without our knowledge.
-    /// With a higher epoch, it would erase all later writes whenever it returned.
-    pub(crate) fn abandon(&mut self, id: NodeId) -> Result<Reply, String> {
-        if self.peers.contains_key(&id) {
-            if !self.is_primary() || self.lame || self.slots.has_slots(id) {
-                return Err("ERR Only a primary with data can abandon a node without slots".into());
-            }
-            self.may_take_epoch()?;
-            self.close_gate();
-            self.current_epoch = self.highest_epoch().saturating_add(UNHEARD_EPOCHS);
-            self.config_epoch = self.current_epoch;
+    /// `HOLDFAST SUPERSEDE`. Voters that are lost may have elected this member without our
+    /// knowledge. With a higher epoch, it would erase all later writes whenever it returned.
+    /// The caller forgets it after the reply, when the new epoch is durable.
+    pub(crate) fn supersede(&mut self, id: NodeId) -> Result<Reply, String> {
+        if !self.is_primary() || self.lame || self.slots.has_slots(id) {
+            return Err("ERR Only a primary with data can supersede a node without slots".into());
         }
-        self.forget(id)
+        self.may_take_epoch()?;
+        self.close_gate();
+        self.current_epoch = self.highest_epoch().saturating_add(UNHEARD_EPOCHS);
+        self.config_epoch = self.current_epoch;
+        Ok(Reply::Ok)
     }
 
     fn forget_for(&mut self, id: NodeId, ms: u64) {

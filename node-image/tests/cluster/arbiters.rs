@@ -93,14 +93,15 @@ fn an_abandoned_primary_acknowledges_nothing_and_rejoins_without_erasing_later_w
     let mut cluster = Cluster::create(1, 1, &["--appendonly", "yes"]);
     let arbiters = add_arbiters(&cluster);
     let [survivor, lost] = &mut cluster.nodes[..] else { unreachable!() };
-    let abandon = format!("HOLDFAST ABANDON {}", lost.state().node_id);
+    let [supersede, forget] = ["HOLDFAST SUPERSEDE", "CLUSTER FORGET"]
+        .map(|name| format!("{name} {}", lost.state().node_id));
     // The survivor never hears of this election.
     survivor.kill();
     accepts_writes(lost);
     drop(arbiters);
     lost.kill();
     survivor.restart();
-    for command in [&abandon, &abandon, "HOLDFAST VOTERS PRIMARIES"] {
+    for command in [&supersede, &supersede, &forget, "HOLDFAST VOTERS PRIMARIES"] {
         assert_eq!(survivor.control().text(command), "OK");
     }
     eventually("it serves", || survivor.ask("SET later kept") == "OK");

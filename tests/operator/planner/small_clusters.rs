@@ -72,7 +72,7 @@ fn an_existing_cluster_gets_arbiters_only_on_request_and_with_nodes_that_support
     let plan = steps(&mut world, 5);
     assert!(waits_for(&plan, WaitingFor::NodeTooOld).contains("update the image first"));
     assert!(world.arbiters.pods.is_empty());
-    let pods = |world: &World| Vec::from_iter(world.pods.values().map(|pod| pod.uid.clone()));
+    let pods = |world: &World| world.pods.values().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
     let before = pods(&world);
     world.has_old_nodes = false;
     step(&mut world);
@@ -210,7 +210,8 @@ fn losing_two_arbiters_and_a_data_pod_is_reported_and_ends_when_their_pods_are_g
         assert_eq!(condition(&mut world, "MajorityAtRisk"), "True ArbiterMissing");
         // The Node object is deleted, and its pods with it.
         world.scheduler.not_ready.remove(&machine);
-        let plan = say(&steps(&mut world, 15));
+        let plan = (0..15).map(|_| say(&step(&mut world))).collect::<String>();
+        assert!(plan.contains(" abandon "), "{pod}: {plan}");
         assert_eq!(condition(&mut world, "Available"), "True AllSlotsServed", "{pod}: {plan}");
         world.power_on(&machine);
         world.scheduler.cordoned.clear();
@@ -218,6 +219,25 @@ fn losing_two_arbiters_and_a_data_pod_is_reported_and_ends_when_their_pods_are_g
         assert!(arbiters_vote(&world));
         assert_eq!(world.slots_with_their_key().len(), SLOTS);
     }
+}
+
+#[test]
+fn losing_two_arbiters_and_a_shard_without_slots_leaves_the_other_shard_available() {
+    let mut world = created(json!({"shards": 1}));
+    steps(&mut world, 70);
+    world.spec["shards"] = json!(2);
+    let has_joined = (0..50)
+        .any(|_| step(&mut world).steps.iter().any(|step| matches!(step, Step::Replicate { .. })));
+    assert!(has_joined);
+    for pod in ["cache-1-0", "cache-1-1"] {
+        world.pods.get_mut(pod).unwrap().machine = "lost".to_owned();
+    }
+    world.arbiters.pods.values_mut().take(2).for_each(|pod| pod.machine = "lost".to_owned());
+    world.scheduler.cordoned.extend((0..world.machines).map(|n| format!("machine-{n}")));
+    world.power_off("lost");
+    world.scheduler.not_ready.remove("lost");
+    let plan = say(&steps(&mut world, 30));
+    assert_eq!(condition(&mut world, "Available"), "True AllSlotsServed", "{plan}");
 }
 
 #[test]
@@ -229,6 +249,11 @@ fn arbiters_that_cannot_start_hold_back_only_a_spec_that_asks_for_them() {
         steps(&mut world, 5);
         assert!(condition(&mut world, "Ready").starts_with(ready));
         assert_eq!(condition(&mut world, "QuorumSize"), "False ArbitersBlocked");
+        let mut observed = world.observe();
+        observed.obstacles.extend(observed.arbiter_obstacle.clone());
+        let steps = holdfast::plan::plan(&world.cluster(), &observed).steps;
+        let makes_room = |step| matches!(step, Step::DeleteObject { kind: Kind::StatefulSet, .. });
+        assert_eq!(steps.into_iter().any(makes_room), ready == "True");
     }
 }
 

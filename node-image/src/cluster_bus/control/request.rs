@@ -50,7 +50,7 @@ pub(crate) enum ControlCommand {
         /// `external-port`; 0 for none.
         port: u16,
     },
-    /// A CLUSTER command, or `HOLDFAST` with `ABANDON`, `ADOPT`, `SETSLOTS` or `VOTERS`.
+    /// A CLUSTER command, or `HOLDFAST` with `ADOPT`, `SETSLOTS`, `SUPERSEDE` or `VOTERS`.
     Cluster(ClusterCommand),
     /// `CLUSTER MIGRATESLOTS` and related commands.
     Migration(migration::MigrationCommand),
@@ -162,8 +162,8 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
             Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::Adopt(former))))
         }
         (b"adopt", _) => Err(arity("holdfast|adopt")),
-        (b"abandon", [id]) => Ok(ControlRequest::Order(ControlCommand::Cluster(
-            ClusterCommand::Abandon(node_id(id)?),
+        (b"supersede", [id]) => Ok(ControlRequest::Order(ControlCommand::Cluster(
+            ClusterCommand::Supersede(node_id(id)?),
         ))),
         (b"voters", ids) => voters(ids).map(ControlRequest::Order),
         (b"external", [b"-"]) => {
