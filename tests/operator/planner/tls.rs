@@ -158,7 +158,7 @@ fn tls_is_not_ready_while_a_node_that_missed_the_last_stage_is_silent() {
     let mut world = created(with_tls());
     world.pods.get_mut("cache-1-1").unwrap().silenced = true;
     let (plan, mut observed) = (plan_of(&mut world), world.observe());
-    let valid = CertificateState { not_after_ms: 1 << 42, ..Default::default() };
+    let valid = CertificateState { not_after_ms: i64::from(u32::MAX), ..Default::default() };
     observed.certificate = Some(CertificateFact::Readable(valid));
     let mut object = world.object();
     for reason in ["CertificateValid", "TransitionInProgress"] {

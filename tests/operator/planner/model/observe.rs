@@ -6,7 +6,9 @@ use holdfast::api::{ANNOTATION_EVICTABLE_VOLUMES, ANNOTATION_OPTIONS, SecretKey,
 use holdfast::facts::*;
 use holdfast::resources::{AGAINST_PRUNING, Kind};
 use holdfast_wire::id::NodeId;
-use holdfast_wire::state::{BootState, MigrationState, NodeRole, NodeState, PeerState};
+use holdfast_wire::state::{
+    BootState, CertificateState, MigrationState, NodeRole, NodeState, PeerState,
+};
 
 use super::World;
 
@@ -217,7 +219,10 @@ impl World {
                 .collect(),
             open_slots: self.open_slots_of(id),
             tls_stage: self.tls_stage_of(id),
-            certificate: (self.has_directive("tls-port") == Some(true)).then(Default::default),
+            certificate: (self.has_directive("tls-port") == Some(true)).then(|| CertificateState {
+                not_after_ms: i64::from(u32::MAX),
+                ..Default::default()
+            }),
             mode: (!self.has_old_nodes).then_some(node.mode),
             keys_in_other_databases: self.other_keys,
             voting: self.voting_of(id),
