@@ -101,7 +101,8 @@ impl Node {
             self.ping(id);
             return true;
         };
-        self.now.since(asked.max(peer.heard)) < SILENT_MS
+        // Our link may be half-open while it still asks for leases on its own.
+        self.now.since(asked.max(peer.heard).max(peer.lease_heard)) < SILENT_MS
     }
 
     /// Closes the links of ignored incarnations once the earlier incarnation has ended. They then

@@ -312,6 +312,9 @@ impl Node {
         if !self.peers.contains_key(&packet.sender) || !self.speaks_for(link, packet.sender) {
             return;
         }
+        if let Some(peer) = self.peers.get_mut(&packet.sender) {
+            peer.lease_heard = self.now;
+        }
         let Some(entry) = self.links.get(&link) else { return };
         match packet.step {
             Step::Ask => self.lease_asked(link, &packet),

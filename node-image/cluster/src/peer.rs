@@ -77,8 +77,10 @@ pub(crate) struct Peer {
     pub(crate) cluster_ok: bool,
     pub(crate) ping_sent: Option<Millis>,
     pub(crate) pong_received: Millis,
-    /// When any packet from it was last received.
+    /// When a packet from it was last received, other than a lease packet.
     pub(crate) heard: Millis,
+    /// When a lease packet from it was last received.
+    pub(crate) lease_heard: Millis,
     /// When a handshake made it a member; 0 for one that was learned from others or from the file.
     pub(crate) joined: Millis,
     /// Our connection to it.
