@@ -162,11 +162,11 @@ fn a_pattern_with_a_hash_tag_visits_only_the_slot_of_the_tag() {
         assert!((2..=12).contains(&calls), "{command}: {calls} calls");
     }
     let [tagged, all] = ["{t}*", "*{t}*"].map(|pattern| {
-        cpu_ns(&mut client, |client| {
-            for _ in 0..5 {
-                assert_eq!(client.call(&["KEYS", pattern]).as_array().unwrap().len(), 200);
-            }
-        })
+        let keys = |client: &mut Client| {
+            assert_eq!(client.call(&["KEYS", pattern]).as_array().unwrap().len(), 200);
+        };
+        // Background work and pauses of a virtual machine only ever add to a sample.
+        (0..5).map(|_| cpu_ns(&mut client, keys)).min().unwrap()
     });
     assert!(tagged * 4 < all, "KEYS: {tagged} ns with the tag first, {all} ns otherwise");
 }

@@ -99,7 +99,7 @@ fn fields_stand_where_the_format_wants_them() {
     assert_eq!(&frame[40..44], b"abab");
     assert_eq!(frame[80], 0xff);
     assert_eq!(&frame[2168..2177], b"10.0.0.7\0");
-    assert_eq!(&frame[2214..2216], &[0, 6]);
+    assert_eq!(&frame[2214..2216], &[0, 7], "the number of extensions");
     assert_eq!(&frame[2216..2221], b"HFST\x01");
     assert_eq!(&frame[2248..2256], &[0x3f, 0xfb, 0, 17, 0, 6, 0, 0]);
     let entry = &frame[HEADER_BYTES..];
