@@ -1,6 +1,8 @@
 //! In standalone mode every node's address is one plain server, and the mode can change.
 
-use holdfast_testkit::{eventually, field};
+use std::time::Instant;
+
+use holdfast_testkit::{TIMEOUT, eventually, field};
 
 use super::arbiters::add_arbiters;
 use super::client::{Connection, connect};
@@ -27,6 +29,11 @@ fn shard(options: &[&str]) -> (Cluster, [u16; 2]) {
     assert_eq!(replica.control().text(&meet), "OK");
     let replicate = format!("CLUSTER REPLICATE {}", primary.state().node_id);
     eventually("it replicates", || replica.control().text(&replicate) == "OK");
+    // The full sync can end before the handshake, and a primary switches over only to a member.
+    eventually("the primary knows its replica", || {
+        let view = primary.control().text("CLUSTER NODES");
+        view.contains("slave") && !view.contains("disconnected")
+    });
     wait_ok(&cluster);
     (cluster, ports)
 }
@@ -93,7 +100,11 @@ fn a_switchover_closes_connections_and_keeps_every_acknowledged_write() {
     blocked.iter_mut().for_each(|client| client.send(&["BLPOP", "none", "0"]).unwrap());
     let write_until_closed = |node: &Server, key: &str| {
         let mut client = node.open();
-        let replies = std::iter::repeat_with(|| client.text(&format!("INCR {key}")));
+        let deadline = Instant::now() + TIMEOUT;
+        let replies = std::iter::repeat_with(|| {
+            assert!(Instant::now() < deadline, "the connection was not closed");
+            client.text(&format!("INCR {key}"))
+        });
         replies.map_while(|reply| reply.parse::<u64>().ok()).last().unwrap()
     };
     let [old, new] = &cluster.nodes[..] else { unreachable!() };
