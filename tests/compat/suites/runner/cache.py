@@ -10,7 +10,7 @@ from typing import Any
 HERE = Path(__file__).resolve().parent.parent
 CACHE = Path(os.environ.get("HOLDFAST_CACHE") or Path.home() / ".cache/holdfast") / "suites"
 
-# The counts of Redis 7.0.15, by suite file or client library.
+# The counts of the reference server, by suite file or client library.
 Reference = dict[str, dict[str, Any]]
 
 

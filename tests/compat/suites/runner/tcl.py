@@ -1,4 +1,4 @@
-"""Prepares Redis's Tcl suites and selects their files and tests.
+"""Prepares Redis's and Valkey's Tcl suites and selects their files and tests.
 
 Each file runs in its own process. The suite's runner stops at the first test that raises,
 so one gap would otherwise hide the results of all later files.
@@ -13,30 +13,25 @@ from pathlib import Path
 from .cache import CACHE, Reference
 from .processes import temporary
 
+# The package that has each suite's client and checking tools.
+TOOLS = {"redis": "redis7", "valkey": "valkey-9.1.0"}
 
-def work_tree(source: Path, server: str | None = None, tools: Path | None = None) -> Path:
+
+def work_tree(suite: str, source: Path, tools: Path, server: str | None = None) -> Path:
     """A private copy of the suite: its tests write below themselves and delete each
     other's leftovers at start, so that two runs must not share one. `src/` holds links,
     which is how the suite finds the binaries."""
     tree = Path(temporary("holdfast-tcl-"))
     shutil.copytree(source / "tests", tree / "tests", ignore=shutil.ignore_patterns("modules"))
-    for name in ("redis.conf", "sentinel.conf"):
+    for name in (f"{suite}.conf", "sentinel.conf"):
         shutil.copy(source / name, tree / name)
     (tree / "utils").symlink_to(source / "utils")
     for folder in ("tests/tmp", "tests/cluster/tmp", "src"):
         (tree / folder).mkdir(exist_ok=True)
-    for name in (
-        "redis-cli",
-        "redis-benchmark",
-        "redis-check-rdb",
-        "redis-check-aof",
-        "redis-server",
-    ):
-        target = server if name == "redis-server" and server else (tools / name if tools else None)
-        if target:
-            (tree / "src" / name).symlink_to(
-                Path(target).resolve() if name == "redis-server" and server else target
-            )
+    for tool in ("cli", "benchmark", "check-rdb", "check-aof", "server"):
+        name = f"{suite}-{tool}"
+        target = Path(server).resolve() if tool == "server" and server else tools / name
+        (tree / "src" / name).symlink_to(target)
     return tree
 
 
@@ -53,7 +48,7 @@ def unit_list(source: Path) -> list[str]:
         str(p.relative_to(source / "tests").with_suffix(""))
         for p in (source / "tests/unit/cluster").glob("*.tcl")
     )
-    return out + [u for u in extra if u not in out]
+    return sorted({*out, *extra})
 
 
 def test_filter(args: argparse.Namespace, folder: Path) -> list[str]:
@@ -84,6 +79,7 @@ def out_dir(args: argparse.Namespace, default: str) -> Path:
 
 
 def common_options(p: argparse.ArgumentParser) -> None:
+    p.add_argument("--suite", choices=TOOLS, default="redis", help="whose suite to run (redis)")
     p.add_argument(
         "--only", nargs="+", metavar="FILE", help="only these files, such as unit/type/string"
     )
