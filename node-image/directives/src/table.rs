@@ -317,12 +317,18 @@ directives! {
         "Maximum size of a stream node; 0 means no limit.";
     StreamNodeMaxEntries "stream-node-max-entries" "" K::Number { min: 0, max: I64 }, "100", Live,
         "Maximum number of entries in a stream node; 0 means no limit.";
+    StreamIdmpDuration "stream-idmp-duration" "" K::Number { min: 1, max: 86_400 }, "100", Live,
+        "Seconds for which a stream remembers a message of XADD IDMP, unless XCFGSET says otherwise.";
+    StreamIdmpMaxsize "stream-idmp-maxsize" "" K::Number { min: 1, max: 10_000 }, "100", Live,
+        "Messages that a stream remembers for each producer, unless XCFGSET says otherwise.";
     // Snapshots.
     Save "save" "" K::Checked(kinds::save), "3600 1 300 100 60 10000", Live,
         "Snapshot schedule, as pairs of seconds and changes; empty disables automatic snapshots.";
     Dbfilename "dbfilename" "" K::Checked(kinds::file_name), "dump.rdb", Protected,
         "Name of the RDB snapshot file.";
     Rdbcompression "rdbcompression" "" K::YesNo, "yes", Live, "Compress strings in snapshots.";
+    HoldfastRdbDialect "holdfast-rdb-dialect" "" K::Word(&["valkey", "redis"]), "valkey", Live,
+        "Format of expiring hash fields in snapshots and DUMP: that of Valkey 9 and Holdfast 0.1.0, or that of Redis 7.4 and later.";
     Rdbchecksum "rdbchecksum" "" K::YesNo, "yes", Start,
         "Write a checksum at the end of snapshots.";
     RdbDelSyncFiles "rdb-del-sync-files" "" K::YesNo, "no", Live,
@@ -402,7 +408,7 @@ directives! {
         "Seconds of silence after which a replica no longer counts for `min-replicas-to-write`.";
     PropagationErrorBehavior "propagation-error-behavior" ""
         K::Word(&["ignore", "panic", "panic-on-replicas"]), "ignore", Live,
-        "Whether a replica exits when a replicated command fails. The failure is always logged.";
+        "Whether a replica exits when a replicated command fails. With `ignore`, it drops the link and requests a full synchronization.";
     ReplicaIgnoreDiskWriteErrors "replica-ignore-disk-write-errors" "" K::YesNo, "no", Live,
         "Ignored: a full disk never stops replication, and a failed fsync always ends the process.";
     // The cluster.

@@ -226,9 +226,7 @@ fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     }
     let backup = back_up(path)?;
     let temporary = durable::temporary_beside(path);
-    // Hash field expiry exists only in Valkey's RDB format, which must be chosen up front.
-    let options =
-        WriterOptions { timed_fields: has_timed_fields(path).map_err(at(path))?, ..options };
+    let options = options_like(path).map_err(at(path))?;
     let write = || {
         let mut sink = File::create(&temporary)?;
         let mut writer = Writer::new(options);
@@ -246,9 +244,9 @@ fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     Ok((text, true))
 }
 
-/// True for a snapshot in Valkey's own RDB format.
-fn has_timed_fields(path: &Path) -> io::Result<bool> {
-    let mut magic = [0; 6];
-    File::open(path)?.read_exact(&mut magic)?;
-    Ok(&magic == b"VALKEY")
+/// The options for a format that can hold everything in this snapshot.
+fn options_like(path: &Path) -> io::Result<WriterOptions> {
+    let mut header = [0; 9];
+    File::open(path)?.read_exact(&mut header)?;
+    Ok(WriterOptions::for_header(&header))
 }

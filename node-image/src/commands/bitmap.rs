@@ -1,6 +1,7 @@
 //! The table of bitmap commands, and their shared helpers.
 
 mod basic;
+mod combine;
 mod field;
 
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
@@ -53,7 +54,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Combines strings bit by bit and stores the result.",
         complexity: "O(N)",
-        handler: basic::bitop,
+        handler: combine::bitop,
         ..BITMAP
     },
     Command {

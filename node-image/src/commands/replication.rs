@@ -6,6 +6,7 @@ use super::parse::is_word;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
 use crate::engine::migration::announcements;
 use crate::engine::persistence::snapshot::Parts;
+use crate::engine::replication::features::REDIS_8_CAPABILITY;
 use crate::engine::replication::feed::{self, Stage};
 use crate::engine::replication::{self, PrimaryAddress, ack, become_primary, failover, follow};
 
@@ -174,6 +175,7 @@ fn note(ctx: &mut Ctx<'_>, name: &[u8], value: &[u8]) -> Result<(), CommandError
         b"capa" => match value.to_ascii_lowercase().as_slice() {
             b"eof" => replica.knows_mark = true,
             b"psync2" => replica.knows_new_id = true,
+            capa if capa == REDIS_8_CAPABILITY.as_bytes() => replica.knows_redis_8 = true,
             // Unknown capabilities are ignored.
             _ => {}
         },
@@ -184,11 +186,7 @@ fn note(ctx: &mut Ctx<'_>, name: &[u8], value: &[u8]) -> Result<(), CommandError
             let major = text(value).split('.').next().and_then(|major| major.parse::<u32>().ok());
             replica.holds_fields = major.is_some_and(|major| major >= 9);
         }
-        // The client only stores the snapshot, and does not parse it.
-        b"rdb-only" => {
-            replica.holds_fields = true;
-            replica.snapshot_only = true;
-        }
+        b"rdb-only" => replica.snapshot_only = true,
         b"rdb-filter-only" => replica.parts = read_parts(value)?,
         b"getack" => {}
         _ => {

@@ -3,13 +3,17 @@
 mod access;
 mod add;
 mod claim;
+mod delete;
+mod deliver;
 mod groups;
+mod idempotence;
 mod ids;
 mod inspect;
 mod pending;
 mod propagate;
 mod range;
 mod read;
+mod release;
 
 use super::{Command, Flags, Group, KeySpec};
 use crate::engine::dispatch::spec::{Begin, Find, KeyUse};
@@ -57,6 +61,17 @@ pub const COMMANDS: &[Command] = &[
         ..STREAM
     },
     Command {
+        name: "xackdel",
+        arity: -6,
+        flags: Flags::WRITE.and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Delete)],
+        since: "8.2.0",
+        summary: "Acknowledges pending entries and deletes them.",
+        handler: delete::xackdel,
+        complexity: "O(1) for each entry and group",
+        ..STREAM
+    },
+    Command {
         name: "xadd",
         arity: -5,
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
@@ -78,6 +93,16 @@ pub const COMMANDS: &[Command] = &[
         ..STREAM
     },
     Command {
+        name: "xcfgset",
+        arity: -2,
+        flags: Flags::WRITE.and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Update)],
+        since: "8.6.0",
+        summary: "Sets how long and how many idempotent messages a stream remembers.",
+        handler: idempotence::xcfgset,
+        ..STREAM
+    },
+    Command {
         name: "xclaim",
         arity: -6,
         flags: Flags::WRITE.and(Flags::FAST),
@@ -95,6 +120,17 @@ pub const COMMANDS: &[Command] = &[
         summary: "Deletes entries.",
         complexity: "O(1) for each entry",
         handler: range::xdel,
+        ..STREAM
+    },
+    Command {
+        name: "xdelex",
+        arity: -5,
+        flags: Flags::WRITE.and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Delete)],
+        since: "8.2.0",
+        summary: "Deletes entries, with regard to the consumer groups.",
+        handler: delete::xdelex,
+        complexity: "O(1) for each entry and group",
         ..STREAM
     },
     Command {
@@ -152,6 +188,16 @@ pub const COMMANDS: &[Command] = &[
         ..STREAM
     },
     Command {
+        name: "xidmprecord",
+        arity: 5,
+        flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Update)],
+        since: "8.6.2",
+        summary: "Records an existing entry as the message of an idempotent producer.",
+        handler: idempotence::xidmprecord,
+        ..STREAM
+    },
+    Command {
         name: "xinfo",
         arity: -2,
         summary: "A container for stream introspection commands.",
@@ -188,6 +234,17 @@ pub const COMMANDS: &[Command] = &[
         keys: &[KeySpec::one(1, KeyUse::ReadMeta)],
         summary: "Counts the entries of a stream.",
         handler: range::xlen,
+        ..STREAM
+    },
+    Command {
+        name: "xnack",
+        arity: -7,
+        flags: Flags::WRITE.and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Update)],
+        since: "8.8.0",
+        summary: "Releases pending entries, so that any consumer can claim them.",
+        handler: release::xnack,
+        complexity: "O(log N) for each entry where N is the number of pending entries",
         ..STREAM
     },
     Command {

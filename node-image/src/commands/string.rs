@@ -1,6 +1,7 @@
 //! The table of string commands.
 
 mod basic;
+mod bounded;
 mod conditional;
 mod lcs;
 mod modify;
@@ -44,6 +45,17 @@ pub const COMMANDS: &[Command] = &[
         ..Command::BLANK
     },
     Command {
+        name: "delex",
+        arity: -2,
+        flags: Flags::WRITE.and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Delete)],
+        since: "8.4.0",
+        summary: "Deletes a key, optionally depending on its value or digest.",
+        handler: conditional::delex,
+        group: Group::String,
+        ..Command::BLANK
+    },
+    Command {
         name: "delifeq",
         arity: 3,
         flags: Flags::WRITE.and(Flags::FAST),
@@ -52,6 +64,18 @@ pub const COMMANDS: &[Command] = &[
         summary: "Deletes a key if its value equals a string.",
         group: Group::String,
         handler: conditional::delifeq,
+        ..Command::BLANK
+    },
+    Command {
+        name: "digest",
+        arity: 2,
+        flags: Flags::READONLY.and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::Read)],
+        since: "8.4.0",
+        summary: "Returns the XXH3 hash of a string.",
+        handler: conditional::digest,
+        complexity: "O(N) where N is the length of the string",
+        group: Group::String,
         ..Command::BLANK
     },
     Command {
@@ -141,6 +165,17 @@ pub const COMMANDS: &[Command] = &[
         summary: "Increments a number by a floating-point amount.",
         group: Group::String,
         handler: modify::incrbyfloat,
+        ..Command::BLANK
+    },
+    Command {
+        name: "increx",
+        arity: -2,
+        flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::FAST),
+        keys: &[KeySpec::one(1, KeyUse::ReadWrite)],
+        since: "8.8.0",
+        summary: "Increments a number within bounds, and may set its expiry.",
+        handler: bounded::increx,
+        group: Group::String,
         ..Command::BLANK
     },
     Command {

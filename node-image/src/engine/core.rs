@@ -289,6 +289,7 @@ impl Core {
         limits.zset_max_listpack_value = self.config.size(Name::ZsetMaxListpackValue);
         limits.stream_node_max_bytes = self.config.size(Name::StreamNodeMaxBytes);
         limits.stream_node_max_entries = self.config.size(Name::StreamNodeMaxEntries);
+        limits.redis_dialect = self.config.text(Name::HoldfastRdbDialect) == "redis";
         self.store.set_limits(limits);
         self.store.set_tracking(if self.config.text(Name::MaxmemoryPolicy).ends_with("lfu") {
             Tracking::Frequency {

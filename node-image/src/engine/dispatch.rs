@@ -18,6 +18,7 @@ pub mod from_script;
 mod input;
 pub mod keys;
 mod prefetch;
+mod replay;
 mod script_flags;
 pub mod spec;
 mod stream;
@@ -27,22 +28,21 @@ pub mod write_lease;
 use std::time::{Duration, Instant};
 
 use holdfast_wire::resp::{Mark, ReplyBuf};
-use holdfast_wire::slot::{Slot, SlotSet};
 
 use crate::base::clock;
-use crate::config::Name;
 use crate::engine::clients::monitor::Source;
 use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking, watch};
 use crate::engine::core::Core;
+use crate::engine::migration;
 use crate::engine::replication::feed;
 use crate::engine::stats::latency;
-use crate::engine::{migration, shutdown};
 use crate::messages::reply::{AnswerToken, CommandError};
 use context::{Ctx, Origin, Outcome, TimeoutReply};
 use spec::{Command, Flags};
 
 pub(crate) use checks::is_admitted;
 pub(crate) use input::{go_on, let_go_on};
+pub(crate) use replay::{replay, replay_checked, replay_imported};
 pub(crate) use stream::Stream;
 pub use unblock::{count_waiting, expire_blocked, serve_touched, unblock};
 pub(crate) use unblock::{forget, redirect_blocked};
@@ -350,6 +350,9 @@ fn settle(
         Ok(outcome) => outcome,
         Err(error) => {
             count.failed += 1;
+            if in_exec && call.origin != Origin::Client {
+                replay::note_nested_failure(core, call, &error);
+            }
             reply.truncate(mark);
             reply.error(error.as_str());
             core.shared.stats.error_replies.add(1);
@@ -385,95 +388,5 @@ pub fn write_timeout_reply(kind: TimeoutReply, reply: &mut ReplyBuf) {
     match kind {
         TimeoutReply::Null => reply.null(),
         TimeoutReply::NullArray => reply.null_array(),
-    }
-}
-
-/// Runs a request of a stream (see [`Core::apply_replicated`]). Returns the slot of its keys.
-pub(crate) fn replay(
-    core: &mut Core,
-    id: ClientId,
-    origin: Origin,
-    args: &[&[u8]],
-) -> Option<Slot> {
-    match replay_with(core, id, origin, args, |_, _| true) {
-        Ok(slot) => slot,
-        Err(error) => {
-            let name = String::from_utf8_lossy(args.first().unwrap_or(&&b""[..])).into_owned();
-            tracing::warn!(
-                "== CRITICAL == This replica is sending an error to its master: '{}' after \
-                 processing the command '{name}'",
-                error.as_str()
-            );
-            core.shared.stats.stream_errors.add(1);
-            let ends = core.config.text(Name::PropagationErrorBehavior) != "ignore";
-            if ends && core.config.yes(Name::ReplicaReadOnly) {
-                tracing::error!("Exiting, as configured by `propagation-error-behavior`.");
-                shutdown::give_way(core);
-            }
-            None
-        }
-    }
-}
-
-/// Runs a request of the append-only file; an error means that the file holds what this node
-/// cannot run.
-pub(crate) fn replay_checked(
-    core: &mut Core,
-    id: ClientId,
-    args: &[&[u8]],
-) -> Result<(), CommandError> {
-    replay_with(core, id, Origin::Load, args, |_, _| true).map(|_| ())
-}
-
-/// Runs a request of a slot import. Returns the slot of its keys.
-pub(crate) fn replay_imported(
-    core: &mut Core,
-    id: ClientId,
-    slots: &SlotSet,
-    args: &[&[u8]],
-) -> Result<Option<Slot>, CommandError> {
-    replay_with(core, id, Origin::Load, args, |command, slot| match slot {
-        Some(slot) => slots.contains(slot),
-        None => command.name == "select",
-    })
-}
-
-fn replay_with(
-    core: &mut Core,
-    id: ClientId,
-    origin: Origin,
-    args: &[&[u8]],
-    admits: impl FnOnce(&Command, Option<Slot>) -> bool,
-) -> Result<Option<Slot>, CommandError> {
-    // A primary that is not Holdfast sends renamed commands as its clients spelled them.
-    let translated = core.config.renamed.translated(args).unwrap_or_default();
-    let args = translated.as_deref().unwrap_or(args);
-    let command = checks::find(core.commands, args)?;
-    let slot = match command.first_key().and_then(|at| args.get(at)) {
-        Some(key) if command.is_plain => core.store.attend(key),
-        _ if core.is_cluster() => checks::first_slot(command, args),
-        _ => None,
-    };
-    if !admits(command, slot) {
-        return Err(CommandError::new(
-            "ERR the command does not belong to the slots being imported",
-        ));
-    }
-    let in_multi = core.clients.get(id).is_some_and(|client| client.multi.is_some());
-    if in_multi && !checks::ends_queueing(command) {
-        queue(core, id, command, command.flags, args);
-        return Ok(slot);
-    }
-    let db = core.clients.get(id).map_or(0, |client| client.db);
-    let mut reply = ReplyBuf::default();
-    core.current_slot = slot;
-    run(core, Call { id, db, command, origin, in_exec: false, woken: false }, args, &mut reply);
-    core.end_unit();
-    match reply.as_bytes() {
-        [b'-', text @ ..] => {
-            let text = String::from_utf8_lossy(text);
-            Err(CommandError::text(text.trim_end()))
-        }
-        _ => Ok(slot),
     }
 }

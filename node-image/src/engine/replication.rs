@@ -9,7 +9,7 @@
 //! ```
 //!
 //! - As a primary: `feed` serves replicas, `sync` runs full syncs, `wait` counts acknowledgements,
-//!   and `field_expiry` rejects replicas that cannot hold expiring hash fields.
+//!   and `features` rejects replicas that would not understand the stream.
 //! - As a replica: `link` follows the primary, `receive` loads a full sync, and `unapplied`
 //!   finishes the stream before a promotion.
 //! - Both: `history` tracks replication ids, and `resume` restores them after a restart.
@@ -20,8 +20,8 @@
 pub mod ack;
 mod apply;
 pub mod failover;
+pub(crate) mod features;
 pub mod feed;
-mod field_expiry;
 pub mod from_file;
 mod handshake;
 pub mod history;
@@ -30,6 +30,7 @@ pub mod link;
 pub mod local_writes;
 pub(crate) mod members;
 pub mod receive;
+mod refusal;
 pub mod resume;
 pub mod sync;
 pub mod unapplied;
@@ -79,6 +80,8 @@ pub struct Replication {
     pub(crate) waits: wait::Waits,
     pub(crate) own_keys: local_writes::LocalWrites,
     pub(crate) failover: Option<failover::Failover>,
+    /// The first error inside the transaction that is being replayed.
+    pub(crate) nested_failure: Option<CommandError>,
     /// Offset that the bus waits for.
     watched_offset: Option<u64>,
     reported_ms: i64,
@@ -111,6 +114,7 @@ impl Replication {
             waits: wait::Waits::default(),
             own_keys: local_writes::LocalWrites::default(),
             failover: None,
+            nested_failure: None,
             watched_offset: None,
             reported_ms: 0,
             reported: Fingerprint::default(),

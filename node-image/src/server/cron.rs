@@ -61,6 +61,7 @@ impl EventLoop {
         replication::cron(core);
         migration::cron(core);
         core.end_unit();
+        dispatch::unblock::retry_claimers(core);
     }
 }
 

@@ -54,6 +54,14 @@ pub fn add(left: &[u8], right: &[u8]) -> Result<Vec<u8>, FloatError> {
     sum(left, right).and_then(format).ok_or(FloatError::NotFinite)
 }
 
+/// `left` minus `right`, in decimal.
+pub fn subtract(left: &[u8], right: &[u8]) -> Result<Vec<u8>, FloatError> {
+    match right {
+        [b'-', digits @ ..] => add(left, digits),
+        [b'+', digits @ ..] | digits => add(left, &[b"-", digits].concat()),
+    }
+}
+
 /// Parses a double; `None` if the text is not a number or is out of a double's range.
 pub fn to_f64(text: &[u8]) -> Option<f64> {
     // Fast path: most inputs are integers, and a double is exact up to 53 bits.

@@ -49,6 +49,8 @@ pub struct Limits {
     pub stream_node_max_bytes: usize,
     /// The maximum entries per stream node; 0 for no limit.
     pub stream_node_max_entries: usize,
+    /// Write expiring hash fields in the RDB format of Redis instead of Valkey's.
+    pub redis_dialect: bool,
     /// The seed of hash tables inside values.
     pub seed: HashSeed,
 }
@@ -69,6 +71,7 @@ impl Limits {
             zset_max_listpack_value: 64,
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
+            redis_dialect: false,
             seed,
         }
     }

@@ -9,16 +9,17 @@
 //! Neither holds a whole snapshot in memory or a large value twice, and neither allocates based on
 //! a declared length.
 //!
-//! We write version 10, the newest that Redis 7.0 accepts, and read versions 1 to 11. Hash fields
-//! with an expiry exist only in Valkey's variant (magic `VALKEY080`). A snapshot with such a hash
-//! uses that variant, and older readers refuse the whole file. A value that the store cannot hold
-//! is an error that names the key and the type; nothing is dropped silently.
+//! We read Redis' versions 1 to 14 and Valkey's 80, and write the oldest that can hold the data
+//! (`format.rs`). A value that the store cannot hold is an error that names the key and the type;
+//! nothing is dropped silently.
 
 mod chunks;
 mod cursor;
 mod elements;
+mod format;
 mod legacy;
 mod payload;
+mod producers;
 mod reader;
 mod scores;
 mod stream;
@@ -33,10 +34,10 @@ pub use payload::{
 pub use reader::{Item, Reader};
 pub use writer::{PIECE_BYTES, Rest, Writer, WriterOptions};
 
-/// The version that we write.
+/// The version that we write unless the data needs a newer one.
 pub const VERSION_WRITTEN: u16 = 10;
 /// The newest version of Redis' dialect that we read.
-pub const VERSION_READ_MAX: u16 = 11;
+pub const VERSION_READ_MAX: u16 = 14;
 /// The version of Valkey's own variant, identified by the magic `VALKEY`.
 pub const VERSION_VALKEY: u16 = 80;
 
@@ -63,10 +64,18 @@ pub(crate) mod kind {
     pub(crate) const STREAM_3: u8 = 21;
     /// Fields with an expiry each; Valkey's dialect only.
     pub(crate) const HASH_TIMED: u8 = 22;
+    /// Redis' dialect: the earliest expiry, then each field after its distance from that.
+    pub(crate) const HASH_METADATA: u8 = 24;
+    /// Redis' dialect: the earliest expiry, then a listpack of field, value and expiry.
+    pub(crate) const HASH_LISTPACK_EX: u8 = 25;
+    pub(crate) const STREAM_4: u8 = 26;
+    pub(crate) const STREAM_5: u8 = 27;
+    pub(crate) const MODULE: u8 = 7;
 }
 
 pub(crate) mod opcode {
     //! Bytes that stand where a type could.
+    /// In Redis' dialect, a module's metadata of the next key.
     pub(crate) const SLOT_IMPORT: u8 = 243;
     pub(crate) const SLOT_SIZES: u8 = 244;
     pub(crate) const FUNCTION: u8 = 245;
@@ -140,10 +149,26 @@ fn at_key(key: Option<&[u8]>) -> String {
 pub(crate) fn unknown_type(code: u8) -> Problem {
     let name = match code {
         6 | 7 => "module value",
-        22..=25 => "hash with field expiry",
+        22 | 23 => "hash with field expiry, from a release candidate of Redis 7.4",
+        28 => "array",
         _ => return Problem::Damaged("unknown value type"),
     };
     Problem::Type { name, code }
+}
+
+/// Names a module's type by its id: nine characters of six bits, and a version of ten bits.
+pub(crate) fn module_type(id: u64) -> Problem {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let letter =
+        |at: usize| ALPHABET.get((id >> (58 - 6 * at)) as usize & 63).copied().unwrap_or(0);
+    let name = match &std::array::from_fn(letter) {
+        b"vectorset" => "vector set",
+        b"ReJSON-RL" => "JSON",
+        b"TSDB-TYPE" => "time series",
+        b"MBbloom--" | b"bloomfltr" => "Bloom filter",
+        _ => return unknown_type(kind::MODULE),
+    };
+    Problem::Type { name, code: kind::MODULE }
 }
 
 #[cfg(test)]

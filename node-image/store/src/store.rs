@@ -31,6 +31,7 @@ use crate::{
     value::Value,
 };
 
+mod census;
 pub(crate) mod db;
 mod defrag;
 mod evict;
@@ -53,8 +54,8 @@ pub use key_location::LOOK_AHEAD_MAX;
 use key_location::LocationCache;
 pub use read::NoString;
 pub use scan::KeyView;
+use value_mut::Held;
 pub use value_mut::ValueMut;
-use value_mut::{FieldCount, Held, has_expiring_fields};
 
 /// The shape of a store. Only the number of databases can grow later.
 #[derive(Clone, Copy, Debug)]
@@ -297,12 +298,14 @@ impl Store {
             Ok(value) => (Held::InPlace(value), bytes_before - own_bytes),
             Err(entry) => (Held::Copied(entry.value().into_owned(), entry), bytes_before),
         };
-        let had = matches!(&held, Held::InPlace(value) if has_expiring_fields(value));
-        let (of_slot, of_db) = (&mut slot.with_fields, &mut target.with_fields);
-        let fields = FieldCount { had, of_slot, of_db };
+        let census_before = match &held {
+            Held::InPlace(value) => census::Census::of(value),
+            Held::Copied(..) => census::Census::NONE,
+        };
+        let totals = [&mut slot.census, &mut target.census];
         let (slot_bytes, entry_bytes) = (&mut slot.bytes, &mut self.entry_bytes);
         let apart = self.cuts.apart(id, key);
-        Some(ValueMut { held, bytes_before, slot_bytes, entry_bytes, fields, apart })
+        Some(ValueMut { held, bytes_before, slot_bytes, entry_bytes, census_before, totals, apart })
     }
 
     /// Sets a key, replacing any value. A large old value is freed lazily.

@@ -26,13 +26,18 @@ use crate::{
 mod group;
 mod id;
 mod id_map;
+mod idle;
 mod node;
+mod producers;
+mod trim;
 
 pub use group::{Consumer, Group, Groups, Pending};
 pub use id::StreamId;
 pub use id_map::IdMap;
 pub(crate) use node::BadNode;
 pub use node::{Entry, Node};
+pub use producers::{Producers, Window};
+pub use trim::{References, Trim};
 
 /// The maximum size of a node or an entry. The file format stores the size in 32 bits.
 pub const ENTRY_BYTES_MAX: usize = 1 << 30;
@@ -55,7 +60,14 @@ impl Stream {
     /// The heap size in bytes.
     pub fn heap_bytes(&self) -> usize {
         let links = heap::tree::<StreamId, Arc<Node>>(self.log.nodes.len());
-        heap::boxed::<Self>() + links + self.log.bytes.0 + self.groups.bytes()
+        let producers = self.log.producers.as_deref().map_or(0, Producers::heap_bytes);
+        heap::boxed::<Self>() + links + self.log.bytes.0 + self.groups.bytes() + producers
+    }
+
+    /// Whether it has idempotent producers or released entries, which only the RDB format of
+    /// Redis 8.8 can hold.
+    pub fn is_extended(&self) -> bool {
+        self.log.producers.is_some() || self.groups.released > 0
     }
 
     /// The units of work needed to free the stream.
@@ -80,15 +92,6 @@ impl Stream {
     }
 }
 
-/// Which entries XTRIM keeps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trim {
-    /// The newest entries, up to this many.
-    MaxLen(u64),
-    /// Those from this id on.
-    MinId(StreamId),
-}
-
 /// The entries of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
@@ -101,6 +104,8 @@ pub struct Log {
     pub max_deleted_id: StreamId,
     /// How many entries were ever added.
     pub entries_added: u64,
+    /// `None` until the stream is used with idempotent producers.
+    pub producers: Option<Arc<Producers>>,
     bytes: Tally,
 }
 
@@ -123,12 +128,9 @@ impl Log {
     /// The id of the last entry that is still there; 0-0 without any.
     pub fn last_entry_id(&self) -> StreamId {
         match self.nodes.last_key_value() {
-            // XDEL has not removed the last entry, and trimming starts at the front.
-            Some((_, last)) if last.last_id > self.max_deleted_id => last.last_id,
-            _ => {
-                let last = self.iter_back(StreamId::MIN, StreamId::MAX).next();
-                last.map_or(StreamId::MIN, |entry| entry.id)
-            }
+            Some((_, last)) if last.deleted == 0 => last.last_id,
+            Some((base, last)) => last.entries(*base).last().map_or(*base, |entry| entry.id),
+            None => StreamId::MIN,
         }
     }
 
@@ -242,55 +244,6 @@ impl Log {
         }
     }
 
-    /// Removes entries from the front and returns how many. `limit` bounds that number, checked one
-    /// node at a time. Approximate trimming removes whole nodes only.
-    pub fn trim(&mut self, to: Trim, approximate: bool, limit: Option<u64>) -> u64 {
-        let before = self.len;
-        while let Some((base, node)) = self.nodes.first_key_value() {
-            let whole = match to {
-                Trim::MaxLen(len) if self.len <= len => break,
-                Trim::MaxLen(len) => self.len - node.live >= len,
-                Trim::MinId(id) => node.last_id < id,
-            };
-            if limit.is_some_and(|limit| before - self.len + node.live > limit) {
-                break;
-            }
-            if !whole {
-                if !approximate {
-                    self.trim_first_node(to);
-                }
-                break;
-            }
-            let base = *base;
-            self.drop_node(base);
-        }
-        if self.len != before {
-            self.find_first();
-        }
-        before - self.len
-    }
-
-    fn trim_first_node(&mut self, to: Trim) {
-        let Some(mut first) = self.nodes.first_entry() else { return };
-        let base = *first.key();
-        let count = match to {
-            Trim::MaxLen(len) => usize::try_from(self.len - len).unwrap_or(usize::MAX),
-            Trim::MinId(_) => usize::MAX,
-        };
-        let goes = |id: StreamId| !matches!(to, Trim::MinId(min) if id >= min);
-        let entries = first.get().entries(base).take_while(|entry| goes(entry.id));
-        let places: Vec<_> = entries.take(count).map(|entry| entry.place()).collect();
-        if places.is_empty() {
-            return;
-        }
-        if places.len() as u64 == first.get().live {
-            return self.drop_node(base);
-        }
-        self.len -= places.len() as u64;
-        let node = Arc::make_mut(first.get_mut());
-        places.into_iter().for_each(|place| node.delete(place));
-    }
-
     /// Adds a node that was read from a file.
     pub(crate) fn push_listpack(&mut self, base: StreamId, bytes: &[u8]) -> Result<(), BadNode> {
         let after = self.nodes.last_key_value().map(|(_, node)| node.last_id);
@@ -310,9 +263,9 @@ impl Log {
         Ok(())
     }
 
-    /// Whether XDEL removed an entry whose id is at least `id` and at least the first id.
+    /// Whether XDEL removed an entry whose id is at least `id`.
     pub fn has_tombstone_from(&self, id: StreamId) -> bool {
-        self.len > 0 && self.first_id <= self.max_deleted_id && id <= self.max_deleted_id
+        self.len > 0 && self.max_deleted_id != StreamId::MIN && id <= self.max_deleted_id
     }
 
     /// The number of entries ever added up to this id, if it can be determined.
@@ -323,7 +276,7 @@ impl Log {
         if id == self.last_id || (self.len == 0 && id < self.last_id) {
             return Some(self.entries_added);
         }
-        if id > self.last_id {
+        if id > self.last_id || (id != StreamId::MIN && id < self.max_deleted_id) {
             return None;
         }
         if self.max_deleted_id == StreamId::MIN || self.max_deleted_id < self.first_id {

@@ -37,7 +37,7 @@ pub(super) fn build(entry: &SnapshotEntry, limits: &Limits, tell: &mut Emit<'_>)
         }
         value => {
             tell(&[b"DEL", key]);
-            collection(key, value, tell);
+            collection(key, value, limits, tell);
         }
     }
     if let Some(at) = at {
@@ -94,7 +94,7 @@ impl<'a, 'b> CommandBuilder<'a, 'b> {
     }
 }
 
-fn collection(key: &[u8], value: &Value, tell: &mut Emit<'_>) {
+fn collection(key: &[u8], value: &Value, limits: &Limits, tell: &mut Emit<'_>) {
     match value {
         Value::String(_) => {}
         Value::List(list) => {
@@ -122,6 +122,12 @@ fn collection(key: &[u8], value: &Value, tell: &mut Emit<'_>) {
             }
         }
         Value::Stream(stream) => {
+            if stream.log.producers.is_some() {
+                // No command sets the producers' counters, so they travel in an empty stream.
+                let mut empty = Stream::new();
+                empty.log.producers.clone_from(&stream.log.producers);
+                tell(&[b"RESTORE", key, b"0", &dump_payload(&empty.into(), limits)]);
+            }
             let gone = pending_and_gone(stream);
             entries(key, &stream.log, &gone, tell);
             groups(key, stream, tell);
@@ -175,6 +181,12 @@ fn groups(key: &[u8], stream: &Stream, tell: &mut Emit<'_>) {
         let read = group.entries_read.map_or_else(|| "-1".to_owned(), |read| read.to_string());
         let (last, read) = (last.as_bytes(), read.as_bytes());
         tell(&[b"XGROUP", b"CREATE", key, name, last, b"MKSTREAM", b"ENTRIESREAD", read]);
+        for id in group.released() {
+            let count = group.pending().get(id).map_or(0, |pending| pending.deliveries);
+            let (id, count) = (id.to_string(), count.to_string());
+            let options = ["FAIL", "IDS", "1", &id, "RETRYCOUNT", &count, "FORCE"];
+            tell(&[&[b"XNACK", key, name], &options.map(str::as_bytes)[..]].concat());
+        }
         for (consumer, facts) in group.consumers() {
             tell(&[b"XGROUP", b"CREATECONSUMER", key, name, consumer]);
             for id in facts.pending_from(StreamId::MIN) {

@@ -1,8 +1,8 @@
-//! GETBIT, SETBIT, BITCOUNT, BITPOS and BITOP.
+//! GETBIT, SETBIT, BITCOUNT and BITPOS.
 
-use holdfast_store::bits::{self, BitOp};
+use holdfast_store::StringValue;
+use holdfast_store::bits::{self};
 use holdfast_store::number::parse_i64;
-use holdfast_store::{StringValue, Value};
 
 use super::offset;
 use crate::commands::parse::{integer, is_word};
@@ -81,25 +81,26 @@ impl Unit {
     }
 }
 
-/// `BITCOUNT key [start end [BYTE | BIT]]`
+/// `[start [end [BYTE | BIT]]]`
+fn parse_range(rest: &[&[u8]]) -> Result<(i64, Option<i64>, Unit), CommandError> {
+    if rest.len() > 3 {
+        return Err(CommandError::SYNTAX);
+    }
+    let start = rest.first().map_or(Ok(0), |start| integer(start))?;
+    let unit = Unit::parse(rest.get(2))?;
+    let end = rest.get(1).map(|end| integer(end)).transpose()?;
+    Ok((start, end, unit))
+}
+
+/// `BITCOUNT key [start [end [BYTE | BIT]]]`
 pub(super) fn bitcount(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let (start, end, unit) = parse_range(&args[2..])?;
+    let end = end.unwrap_or(-1);
     let (mut keys, reply) = ctx.split();
-    // A missing key counts as 0, whatever the remaining arguments are.
-    let Some(string) = keys.string(args[1])? else {
+    let is_reversed = start < 0 && end < 0 && start > end;
+    let Some(string) = keys.string(args[1])?.filter(|_| !is_reversed) else {
         reply.integer(0);
         return DONE;
-    };
-    let (start, end, unit) = match args.get(2..).unwrap_or_default() {
-        [] => (0, -1, Unit::Byte),
-        [start, end, rest @ ..] if rest.len() < 2 => {
-            let (start, end) = (integer(start)?, integer(end)?);
-            if start < 0 && end < 0 && start > end {
-                reply.integer(0);
-                return DONE;
-            }
-            (start, end, Unit::parse(rest.first())?)
-        }
-        _ => return Err(CommandError::SYNTAX),
     };
     let text = string.text();
     let range = unit.range(start, end, text.len());
@@ -115,19 +116,13 @@ pub(super) fn bitpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         1 => true,
         _ => return Err(CommandError::new("ERR The bit argument must be 1 or 0.")),
     };
+    let (start, end, unit) = parse_range(&args[3..])?;
     let (mut keys, reply) = ctx.split();
     let Some(string) = keys.string(args[1])? else {
         // A missing key is an endless run of clear bits.
         reply.integer(if wanted { -1 } else { 0 });
         return DONE;
     };
-    let rest = args.get(3..).unwrap_or_default();
-    if rest.len() > 3 {
-        return Err(CommandError::SYNTAX);
-    }
-    let start = rest.first().map_or(Ok(0), |start| integer(start))?;
-    let unit = Unit::parse(rest.get(2))?;
-    let end = rest.get(1).map(|end| integer(end)).transpose()?;
     let text = string.text();
     let range = unit.range(start, end.unwrap_or(-1), text.len());
     let found = range.and_then(|(first, last)| bits::position(&text, wanted, first, last));
@@ -138,44 +133,6 @@ pub(super) fn bitpos(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         (None, _) => -1,
     };
     reply.integer(place);
-    DONE
-}
-
-/// `BITOP AND | OR | XOR | NOT target key [key ...]`
-pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let op = match args[1] {
-        word if is_word(word, "and") => Some(BitOp::And),
-        word if is_word(word, "or") => Some(BitOp::Or),
-        word if is_word(word, "xor") => Some(BitOp::Xor),
-        word if is_word(word, "not") => None,
-        _ => return Err(CommandError::SYNTAX),
-    };
-    let (target, sources) = (args[2], args.get(3..).unwrap_or_default());
-    if op.is_none() && sources.len() != 1 {
-        return Err(CommandError::new("ERR BITOP NOT must be called with a single source key."));
-    }
-    let mut result: Option<Vec<u8>> = None;
-    for key in sources {
-        let mut keys = ctx.keys();
-        let text = keys.string(key)?.map(StringValue::text);
-        let bytes = text.as_deref().unwrap_or_default();
-        match (&mut result, op) {
-            (Some(result), Some(op)) => bits::combine_into(op, result, bytes),
-            (place, _) => *place = Some(bytes.to_vec()),
-        }
-    }
-    let mut result = result.unwrap_or_default();
-    if op.is_none() {
-        bits::invert(&mut result);
-    }
-    let len = result.len();
-    if len > 0 {
-        ctx.keys().set(target, Value::String(StringValue::raw(result)), None);
-        ctx.changed_by(EventClass::String, "set", target);
-    } else if ctx.keys().remove(target) {
-        ctx.changed_by(EventClass::Generic, "del", target);
-    }
-    ctx.reply.integer(len as i64);
     DONE
 }
 

@@ -7,6 +7,7 @@ use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
 
 /// `DUMP key`
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
@@ -28,21 +29,29 @@ fn form_name(payload: &[u8]) -> &'static str {
         Some(12) => "Zset ziplist",
         Some(13) => "Hash ziplist",
         Some(14 | 18) => "Quicklist",
-        Some(15 | 19 | 21) => "Stream listpack",
-        Some(16) => "Hash listpack",
+        Some(15 | 19 | 21 | 26 | 27) => "Stream listpack",
+        Some(16 | 25) => "Hash listpack",
         Some(17) => "Zset listpack",
         Some(20) => "Set listpack",
         _ => "Value",
     }
 }
 
+/// Whether a payload has the RDB version of Redis 7.4 or later.
+pub(in crate::commands) fn is_recent(payload: &[u8]) -> bool {
+    matches!(payload.last_chunk::<10>(), Some([12..=14, 0, ..]))
+}
+
 /// The RESTORE error for an unreadable payload.
-fn refusal(error: RdbError, payload: &[u8]) -> CommandError {
+fn refusal(error: RdbError, key: &[u8], payload: &[u8]) -> CommandError {
     match error.problem {
         Problem::Version(_) | Problem::Checksum => {
             CommandError::new("ERR DUMP payload version or checksum are wrong")
         }
-        problem @ Problem::Type { .. } => CommandError::text(format!("ERR {problem}")),
+        problem @ Problem::Type { .. } => CommandError::text(format!(
+            "ERR {problem}, for key '{:.128}'",
+            key.escape_ascii().to_string()
+        )),
         problem => {
             tracing::warn!("{} integrity check failed: {problem}", form_name(payload));
             CommandError::new("ERR Bad data format")
@@ -98,7 +107,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let resealed = ctx.core.skips_checksums.then(|| with_right_sum(payload));
     let checked = resealed.as_deref().unwrap_or(payload);
     let value = restore_payload(checked, &ctx.core.store.limits())
-        .map_err(|error| refusal(error, payload))?;
+        .map_err(|error| refusal(error, key, payload))?;
     let at_ms = match ttl_ms {
         0 => None,
         _ if options.absolute => Some(ttl_ms),
@@ -114,11 +123,18 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.reply.ok();
         return DONE;
     }
+    // Older replicas refuse a payload for its version, even if its value has an older encoding.
+    let converted = (is_recent(payload) && !ctx.is_replay())
+        .then(|| dump_payload(&value, &ctx.core.store.limits()));
+    let payload = converted.as_deref().unwrap_or(payload);
+    if is_recent(payload) {
+        ctx.effect_needs(Feature::Redis8);
+    }
     ctx.keys().set(key, value, at_ms);
     let (db, now_ms) = (ctx.db, ctx.now_ms);
     if ctx.core.store.with_expiring_fields(db) > 0 {
         // The expiring fields may be this key's, and may be gone before this loop iteration ends.
-        ctx.core.replication.feed.note_fields();
+        ctx.effect_needs(Feature::FieldExpiry);
     }
     if let Some(idle_s) = options.idle_s {
         ctx.core.store.set_idle_s(db, key, idle_s, now_ms);

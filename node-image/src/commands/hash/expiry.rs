@@ -12,6 +12,7 @@ use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
@@ -68,16 +69,14 @@ impl Ctx<'_> {
     /// Records that fields of this hash expire at `at_ms`. Not every replica supports field expiry.
     pub(super) fn fields_expire(&mut self, key: &[u8], at_ms: i64) {
         self.core.store.note_field_expiry(self.db, key, at_ms);
-        self.core.replication.feed.note_fields();
+        self.effect_needs(Feature::FieldExpiry);
     }
 }
 
 /// `key time [NX|XX|GT|LT] FIELDS n field...`
 fn set(ctx: &mut Ctx<'_>, args: &[&[u8]], unit_ms: i64, base_ms: i64) -> CommandResult {
     let key = args[1];
-    let place = fields::find(args, 3)?;
-    let conditions = Conditions::parse(args.get(3..place).unwrap_or_default())?;
-    let fields = fields::behind(args, place, 1, NOT_AS_MANY)?;
+    let (conditions, fields) = fields::with_options(ctx, args, (3, 1), Conditions::parse)?;
     let at_ms = point_ms(integer(args[2])?, unit_ms, base_ms, ctx.command.name)?;
     // On a replica or while loading, the HDEL that follows in the stream deletes the fields.
     let deletes = at_ms <= ctx.now_ms && !ctx.is_replay();

@@ -1,7 +1,9 @@
 //! Parses the `FIELDS numfields field...` arguments of the field expiry commands.
 
-use crate::commands::CommandError;
+use holdfast_store::number::parse_i64;
+
 use crate::commands::parse::{integer, is_word};
+use crate::commands::{CommandError, Ctx};
 
 /// The error when `numfields` does not match the number of fields.
 pub(super) const NOT_AS_MANY: CommandError = CommandError::new(
@@ -21,15 +23,39 @@ pub(super) fn at<'a>(
     behind(args, place, 1, unequal)
 }
 
+/// The options that may follow the fields.
+const OPTIONS: [&str; 12] =
+    ["NX", "XX", "GT", "LT", "FNX", "FXX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST"];
+
+/// Divides the arguments from `from` on into options, which `parse` reads, and fields of `width`
+/// arguments each. As in Redis 8, options may also follow the fields.
+pub(super) fn with_options<'a, O>(
+    ctx: &mut Ctx<'_>,
+    args: &'a [&'a [u8]],
+    (from, width): (usize, usize),
+    parse: impl FnOnce(&[&'a [u8]]) -> Result<O, CommandError>,
+) -> Result<(O, &'a [&'a [u8]]), CommandError> {
+    let place = find(args, from)?;
+    let count = parse_i64(args[place + 1]).and_then(|count| usize::try_from(count).ok());
+    let end = count.map(|count| count.saturating_mul(width).saturating_add(place + 2));
+    let is_option = |arg: &&[u8]| OPTIONS.iter().any(|option| is_word(arg, option));
+    let Some(end) = end.filter(|end| args.get(*end).is_some_and(is_option)) else {
+        return Ok((parse(&args[from..place])?, behind(args, place, width, NOT_AS_MANY)?));
+    };
+    ctx.request_needs_redis_8();
+    let options = parse(&[&args[from..place], &args[end..]].concat())?;
+    Ok((options, behind(&args[..end], place, width, NOT_AS_MANY)?))
+}
+
 /// The position of FIELDS, searched from `from`. At least a count and a field must follow it.
-pub(super) fn find(args: &[&[u8]], from: usize) -> Result<usize, CommandError> {
+fn find(args: &[&[u8]], from: usize) -> Result<usize, CommandError> {
     let end = args.len().saturating_sub(2);
     let place = (from..end).find(|place| args.get(*place).is_some_and(|a| is_word(a, "FIELDS")));
     place.ok_or(NOT_AS_MANY)
 }
 
 /// The arguments after FIELDS and its count, `width` for each field.
-pub(super) fn behind<'a>(
+fn behind<'a>(
     args: &'a [&'a [u8]],
     place: usize,
     width: usize,

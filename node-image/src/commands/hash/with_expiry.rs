@@ -10,6 +10,7 @@ use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing, answer_text};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
 
 /// The expiry option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -42,7 +43,7 @@ fn note(condition: &mut Option<bool>, wanted: bool) -> Result<(), CommandError> 
 
 impl<'a> Options<'a> {
     /// `writes` is true for HSETEX and false for HGETEX.
-    fn parse(args: &'a [&'a [u8]], writes: bool) -> Result<Self, CommandError> {
+    fn parse(args: &[&'a [u8]], writes: bool) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut args = args.iter();
         while let Some(arg) = args.next() {
@@ -96,9 +97,9 @@ fn at_ms(ctx: &Ctx<'_>, expiry: Expiry<'_>) -> Result<Option<i64>, CommandError>
 /// `HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value...`
 pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
-    let place = fields::find(args, 2)?;
-    let options = Options::parse(args.get(2..place).unwrap_or_default(), true)?;
-    let (pairs, _) = fields::behind(args, place, 2, NOT_AS_MANY)?.as_chunks::<2>();
+    let (options, pairs) =
+        fields::with_options(ctx, args, (2, 2), |args| Options::parse(args, true))?;
+    let (pairs, _) = pairs.as_chunks::<2>();
     let mut keys = ctx.keys();
     let hash = keys.hash(key)?;
     let there = |[field, _]: &[&[u8]; 2]| hash.is_some_and(|hash| hash.get(field).is_some());
@@ -148,7 +149,7 @@ fn write(
     ctx.touched(key);
     let count = |words: &[&[u8]]| IntText::new((words.len() / 2) as i64);
     if !kept.is_empty() {
-        ctx.core.replication.feed.note_fields();
+        ctx.effect_needs(Feature::FieldExpiry);
         let head = [&b"HSETEX"[..], key, b"KEEPTTL", b"FIELDS", &count(&kept)];
         ctx.effect(&[&head[..], &kept].concat());
     }
@@ -216,9 +217,8 @@ fn write_all(ctx: &mut Ctx<'_>, values: &[Option<Vec<u8>>]) {
 /// `HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field...`
 pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
-    let place = fields::find(args, 2)?;
-    let options = Options::parse(args.get(2..place).unwrap_or_default(), false)?;
-    let fields = fields::behind(args, place, 1, NOT_AS_MANY)?;
+    let (options, fields) =
+        fields::with_options(ctx, args, (2, 1), |args| Options::parse(args, false))?;
     ctx.keys().hash(key)?;
     let at_ms = at_ms(ctx, options.expiry)?;
     let deletes = at_ms.is_some_and(|at_ms| at_ms <= ctx.now_ms) && !ctx.is_replay();

@@ -16,6 +16,7 @@ use crate::commands::parse::{integer, integer_or, is_word};
 use crate::commands::set::algebra::is_walked;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::replication::features::Feature;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -29,13 +30,19 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights.
+    Count,
 }
 
 impl Aggregate {
+    fn weigh(self, score: f64, weight: f64) -> f64 {
+        if self == Self::Count { weight } else { score * weight }
+    }
+
     fn of(self, left: f64, right: f64) -> f64 {
         match self {
             // The sum of +inf and -inf is 0.
-            Self::Sum => numeric(left + right),
+            Self::Sum | Self::Count => numeric(left + right),
             Self::Min => left.min(right),
             Self::Max => left.max(right),
         }
@@ -93,6 +100,7 @@ impl Options {
                     word if is_word(word, "SUM") => Aggregate::Sum,
                     word if is_word(word, "MIN") => Aggregate::Min,
                     word if is_word(word, "MAX") => Aggregate::Max,
+                    word if is_word(word, "COUNT") => Aggregate::Count,
                     _ => return Err(CommandError::SYNTAX),
                 };
                 rest = behind;
@@ -177,11 +185,11 @@ fn intersect(
 ) {
     let Some(((first, weight), others)) = inputs.split_first() else { return };
     first.each(|member, score| {
-        let mut sum = numeric(score * weight);
+        let mut sum = numeric(aggregate.weigh(score, *weight));
         for (other, weight) in others {
             let Some(score) = other.score(member) else { return true };
             // Infinity times zero is NaN, which MIN and MAX ignore.
-            sum = aggregate.of(sum, score * weight);
+            sum = aggregate.of(sum, aggregate.weigh(score, *weight));
         }
         show(member, sum)
     });
@@ -233,7 +241,7 @@ fn combine(
     let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
     for (members, weight) in &inputs {
         members.each(|member, score| {
-            let score = numeric(score * weight);
+            let score = numeric(aggregate.weigh(score, *weight));
             match scores.get_mut(member) {
                 Some(sum) => *sum = aggregate.of(*sum, score),
                 None => drop(scores.insert(member.to_vec(), score)),
@@ -276,6 +284,9 @@ fn run(ctx: &mut Ctx<'_>, args: &[&[u8]], operation: Operation, answer: Answer) 
     let inputs: Vec<_> = inputs.into_iter().zip(options.weights.iter().copied()).collect();
     let result = combine(operation, inputs, options.aggregate, &limits);
     if answer == Answer::Stored {
+        if options.aggregate == Aggregate::Count {
+            ctx.effect_needs(Feature::Redis8);
+        }
         store(ctx, args[1], result);
         return DONE;
     }

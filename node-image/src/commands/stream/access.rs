@@ -54,13 +54,19 @@ fn write_element(reply: &mut ReplyBuf, element: Element<'_>) {
 
 /// Writes an entry: its id, and its fields and values in turn.
 pub(super) fn write_entry(reply: &mut ReplyBuf, entry: &Entry<'_>) {
-    reply.array(2);
+    write_entry_with(reply, entry, &[]);
+}
+
+/// Writes an entry with further numbers after its fields.
+pub(super) fn write_entry_with(reply: &mut ReplyBuf, entry: &Entry<'_>, numbers: &[i64]) {
+    reply.array(2 + numbers.len());
     write_id(reply, entry.id);
     reply.array(2 * entry.len());
     for (field, value) in entry.fields() {
         write_element(reply, field);
         write_element(reply, value);
     }
+    numbers.iter().for_each(|number| reply.integer(*number));
 }
 
 /// The error for a missing key or group.

@@ -1,22 +1,24 @@
 //! XADD and XTRIM.
 //!
 //! Replicas get the generated id, and an exact length or minimum id in place of approximate
-//! trimming.
+//! trimming. KEEPREF is the default and is left out, because older replicas do not know it.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
-use holdfast_store::Limits;
-use holdfast_store::stream::{ENTRY_BYTES_MAX, Stream, StreamId, Trim};
+use holdfast_store::stream::{ENTRY_BYTES_MAX, References, Stream, StreamId, Trim};
 
+use super::delete::parse_references;
+use super::idempotence::{self, Message};
 use super::ids::{self, NewId};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, Origin};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
 
 /// How a stream is trimmed.
 #[derive(Debug, Clone, Copy)]
-struct Wish {
+struct Trimming {
     to: Trim,
     approximate: bool,
     /// The position of the length or ID in the request.
@@ -24,30 +26,27 @@ struct Wish {
     limit: Option<u64>,
 }
 
-impl Wish {
-    fn run(&self, stream: &mut Stream) -> u64 {
-        stream.log.trim(self.to, self.approximate, self.limit)
-    }
-
-    /// The exact threshold that trims a stream to what remains of this one.
-    fn exact(&self, stream: &Stream) -> String {
-        match self.to {
-            Trim::MaxLen(_) => stream.log.len().to_string(),
-            Trim::MinId(_) => stream.log.first_id().to_string(),
-        }
-    }
-}
-
 #[derive(Debug, Default)]
-struct Options {
-    trim: Option<Wish>,
+struct Options<'a> {
+    trim: Option<Trimming>,
+    /// With its position in the request.
+    references: Option<(References, usize)>,
     skips_missing: bool,
+    message: Option<Message<'a>>,
     /// The ID given to XADD, and its position in the request.
     id: Option<(NewId, usize)>,
 }
 
-impl Options {
-    fn parse(ctx: &Ctx<'_>, args: &[&[u8]], is_xadd: bool) -> Result<Self, CommandError> {
+/// What trimming did.
+#[derive(Default)]
+struct Trimmed {
+    count: u64,
+    /// The exact threshold with the same result, if the request had an approximate one.
+    exact: Option<String>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(ctx: &Ctx<'_>, args: &[&'a [u8]], is_xadd: bool) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut limit = None;
         let mut at = 2;
@@ -65,14 +64,20 @@ impl Options {
                              compatible",
                         ));
                     }
-                    let wish = parse_trim(args, at)?;
-                    at = wish.at;
-                    options.trim = Some(wish);
+                    let trim = parse_trim(args, at)?;
+                    at = trim.at;
+                    options.trim = Some(trim);
                 }
                 Some(value) if is_word(word, "LIMIT") => {
                     let negative = CommandError::new("ERR The LIMIT argument must be >= 0.");
                     limit = Some(u64::try_from(integer(value)?).map_err(|_| negative)?);
                     at += 1;
+                }
+                _ if options.references.is_none() && parse_references(word).is_some() => {
+                    options.references = parse_references(word).map(|references| (references, at));
+                }
+                Some(_) if is_xadd && (is_word(word, "IDMP") || is_word(word, "IDMPAUTO")) => {
+                    at += Message::parse(&args[at..], &mut options.message)?;
                 }
                 _ if is_xadd && is_word(word, "NOMKSTREAM") => options.skips_missing = true,
                 _ if is_xadd => {
@@ -87,13 +92,52 @@ impl Options {
         Ok(options)
     }
 
+    fn trim(&self, stream: &mut Stream) -> Trimmed {
+        let Some(Trimming { to, approximate, limit, .. }) = self.trim else {
+            return Trimmed::default();
+        };
+        let (count, last_removed) = match self.references.unwrap_or_default().0 {
+            References::Keep => (stream.log.trim(to, approximate, limit), StreamId::MIN),
+            references => stream.trim_entries(to, references, limit),
+        };
+        let exact = approximate.then(|| match to {
+            Trim::MaxLen(_) => stream.log.len().to_string(),
+            Trim::MinId(id) if stream.log.is_empty() => id.to_string(),
+            // ACKED may have removed entries after the first one that remains.
+            Trim::MinId(id) => {
+                stream.log.first_id().max(last_removed.next().unwrap_or(id)).to_string()
+            }
+        });
+        Trimmed { count, exact }
+    }
+
+    /// Propagates the request, with the id that XADD generated and with exact trimming.
+    fn propagate(&self, ctx: &mut Ctx<'_>, id: &str, trimmed: &Trimmed) {
+        let mut args = ctx.args.to_vec();
+        if let Some((NewId::Auto | NewId::InMs(_), at)) = self.id {
+            args[at] = id.as_bytes();
+        }
+        if let (Some(trim), Some(exact)) = (self.trim, &trimmed.exact) {
+            (args[trim.at - 1], args[trim.at]) = (b"=", exact.as_bytes());
+        }
+        match self.references {
+            Some((References::Keep, at)) => {
+                args.remove(at);
+                ctx.request_needs_redis_8();
+            }
+            Some(_) => ctx.effect_needs(Feature::Redis8),
+            None => {}
+        }
+        ctx.effect(&args);
+    }
+
     fn set_limit(
         &mut self,
         ctx: &Ctx<'_>,
         limit: Option<u64>,
         is_xadd: bool,
     ) -> Result<(), CommandError> {
-        let Some(wish) = &mut self.trim else {
+        let Some(trim) = &mut self.trim else {
             return match limit {
                 Some(1..) => Err(CommandError::new(
                     "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
@@ -108,7 +152,7 @@ impl Options {
         if ctx.origin != Origin::Client {
             return Ok(());
         }
-        if !wish.approximate {
+        if !trim.approximate {
             return match limit {
                 Some(_) => Err(CommandError::new(
                     "ERR syntax error, LIMIT cannot be used without the special ~ option",
@@ -117,7 +161,7 @@ impl Options {
             };
         }
         let entries = ctx.core.store.limits().stream_node_max_entries as u64;
-        wish.limit = match (limit, entries) {
+        trim.limit = match (limit, entries) {
             (Some(0), _) => None,
             (Some(limit), _) => Some(limit),
             (None, 0) => Some(10_000),
@@ -127,7 +171,7 @@ impl Options {
     }
 }
 
-fn parse_trim(args: &[&[u8]], word_at: usize) -> Result<Wish, CommandError> {
+fn parse_trim(args: &[&[u8]], word_at: usize) -> Result<Trimming, CommandError> {
     let mark = args.get(word_at + 1).copied().filter(|_| args.len() > word_at + 2);
     let (approximate, at) = match mark {
         Some(b"~") => (true, word_at + 2),
@@ -141,15 +185,7 @@ fn parse_trim(args: &[&[u8]], word_at: usize) -> Result<Wish, CommandError> {
     } else {
         Trim::MinId(ids::strict(value, 0)?)
     };
-    Ok(Wish { to, approximate, at, limit: None })
-}
-
-/// What XADD did.
-struct Added {
-    id: StreamId,
-    trimmed: u64,
-    /// The exact length or least id, when the request had an approximate one.
-    exact: Option<String>,
+    Ok(Trimming { to, approximate, at, limit: None })
 }
 
 fn next_id(stream: &Stream, wanted: NewId, now_ms: i64) -> Result<StreamId, CommandError> {
@@ -170,38 +206,8 @@ fn next_id(stream: &Stream, wanted: NewId, now_ms: i64) -> Result<StreamId, Comm
     if id <= last || leaves_ms { Err(NOT_ABOVE) } else { Ok(id) }
 }
 
-fn append(
-    stream: &mut Stream,
-    (wanted, now_ms): (NewId, i64),
-    fields: &[&[u8]],
-    trim: Option<Wish>,
-    limits: &Limits,
-) -> Result<Added, CommandError> {
-    let id = next_id(stream, wanted, now_ms)?;
-    if fields.iter().map(|part| part.len()).sum::<usize>() > ENTRY_BYTES_MAX {
-        return Err(CommandError::new("ERR Elements are too large to be stored"));
-    }
-    stream.log.append(id, fields, limits);
-    let trimmed = trim.map_or(0, |wish| wish.run(stream));
-    let exact = trim.filter(|wish| wish.approximate).map(|wish| wish.exact(stream));
-    Ok(Added { id, trimmed, exact })
-}
-
-/// The request with an exact trimming instead of an approximate one.
-fn made_exact<'a>(args: &[&'a [u8]], trim: Option<Wish>, exact: String) -> Vec<Cow<'a, [u8]>> {
-    let mut words: Vec<Cow<'a, [u8]>> = args.iter().map(|arg| Cow::Borrowed(*arg)).collect();
-    if let Some(wish) = trim {
-        if let Some(mark) = words.get_mut(wish.at - 1) {
-            *mark = Cow::Borrowed(b"=");
-        }
-        if let Some(value) = words.get_mut(wish.at) {
-            *value = Cow::Owned(exact.into_bytes());
-        }
-    }
-    words
-}
-
-/// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] n [LIMIT n]] *|id field value...`
+/// `XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMP producer message|IDMPAUTO producer]
+/// [MAXLEN|MINID [=|~] n [LIMIT n]] *|id field value...`
 pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let options = Options::parse(ctx, args, true)?;
@@ -214,73 +220,58 @@ pub(super) fn xadd(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if wanted == NewId::Given(StreamId::MIN) {
         return Err(CommandError::new("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let mut fresh = None;
-    if !ctx.keys().contains(key) {
-        if options.skips_missing {
-            ctx.reply.null();
-            return DONE;
-        }
-        fresh = Some(Stream::new());
+    if fields.iter().map(|part| part.len()).sum::<usize>() > ENTRY_BYTES_MAX {
+        return Err(CommandError::new("ERR Elements are too large to be stored"));
     }
-    let now_ms = ctx.now_ms;
-    let added = if let Some(mut stream) = fresh {
-        let limits = ctx.keys().limits();
-        let added = append(&mut stream, (wanted, now_ms), fields, options.trim, &limits)?;
-        ctx.keys().set(key, stream, None);
-        Some(added)
-    } else {
-        ctx.keys()
-            .change_stream(key, Missing::Skip, |stream, limits| {
-                append(stream, (wanted, now_ms), fields, options.trim, limits)
-            })?
-            .transpose()?
+    let message = options.message.map(|message| (message.producer, message.name(fields)));
+    if let Some((producer, name)) = &message
+        && idempotence::answer_duplicate(ctx, key, (producer, name), wanted)?
+    {
+        return DONE;
+    }
+    let (now_ms, window) = (ctx.now_ms, idempotence::default_window(ctx));
+    // No id is too small for a new stream, so a failure never leaves an empty one behind.
+    let missing = if options.skips_missing { Missing::Skip } else { Missing::Create };
+    let added = ctx.keys().change_stream(key, missing, |stream, limits| {
+        let id = next_id(stream, wanted, now_ms)?;
+        stream.log.append(id, fields, limits);
+        if let Some((producer, name)) = &message {
+            idempotence::producers(stream, window).record(producer, name, id);
+        }
+        // Producers that a snapshot shares are not worth a copy.
+        if let Some(producers) = stream.log.producers.as_mut().and_then(Arc::get_mut) {
+            producers.expire_some(now_ms);
+        }
+        Ok::<_, CommandError>((id.to_string(), options.trim(stream)))
+    })?;
+    let Some((id, trimmed)) = added.transpose()? else {
+        ctx.reply.null();
+        return DONE;
     };
-    let Some(added) = added else { return DONE };
     ctx.touched(key);
-    let id = added.id.to_string();
-    match (added.exact, wanted) {
-        (None, NewId::Given(_)) => ctx.effect_verbatim(),
-        (exact, _) => {
-            let trim = options.trim.filter(|_| exact.is_some());
-            let mut words = made_exact(args, trim, exact.unwrap_or_default());
-            if let Some(word) = words.get_mut(id_at) {
-                *word = Cow::Borrowed(id.as_bytes());
-            }
-            ctx.effect(&words);
-        }
+    if message.is_some() {
+        ctx.effect_needs(Feature::Redis8);
     }
+    options.propagate(ctx, &id, &trimmed);
     ctx.notify(EventClass::Stream, "xadd", key);
-    if added.trimmed > 0 {
+    if trimmed.count > 0 {
         ctx.notify(EventClass::Stream, "xtrim", key);
     }
     ctx.reply.bulk(id.as_bytes());
     DONE
 }
 
-/// `XTRIM key MAXLEN|MINID [=|~] n [LIMIT n]`
+/// `XTRIM key MAXLEN|MINID [=|~] n [LIMIT n] [KEEPREF|DELREF|ACKED]`
 pub(super) fn xtrim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
-    let Some(wish) = Options::parse(ctx, args, false)?.trim else {
-        return Err(CommandError::SYNTAX);
-    };
-    let gone = match ctx.keys().stream(key)? {
-        None => None,
-        Some(_) => ctx.keys().change_stream(key, Missing::Skip, |stream, _| {
-            let gone = wish.run(stream);
-            (gone, wish.exact(stream))
-        })?,
-    };
-    let (gone, exact) = gone.unwrap_or_default();
-    if gone > 0 {
+    let options = Options::parse(ctx, args, false)?;
+    let trimmed = ctx.keys().change_stream(key, Missing::Skip, |stream, _| options.trim(stream))?;
+    let trimmed = trimmed.unwrap_or_default();
+    if trimmed.count > 0 {
         ctx.touched(key);
-        if wish.approximate {
-            let words = made_exact(args, Some(wish), exact);
-            ctx.effect(&words);
-        } else {
-            ctx.effect_verbatim();
-        }
+        options.propagate(ctx, "", &trimmed);
         ctx.notify(EventClass::Stream, "xtrim", key);
     }
-    ctx.reply.integer(gone as i64);
+    ctx.reply.integer(trimmed.count as i64);
     DONE
 }

@@ -30,7 +30,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: &[&[u8]], now_ms: i64) -> Result<Self, CommandError> {
+    fn parse(args: &[&[u8]], now_ms: i64, is_replay: bool) -> Result<Self, CommandError> {
         let idle_min_ms =
             integer_or(args[4], "ERR Invalid min-idle-time argument for XCLAIM")?.max(0);
         let all = args.get(5..).unwrap_or_default();
@@ -75,7 +75,8 @@ impl Options {
             };
         }
         // A future or negative time is replaced by now, because clients' clocks differ.
-        let delivered_ms = delivered_ms.filter(|at| (0..=now_ms).contains(at)).unwrap_or(now_ms);
+        let latest_ms = if is_replay { i64::MAX } else { now_ms };
+        let delivered_ms = delivered_ms.filter(|at| (0..=latest_ms).contains(at)).unwrap_or(now_ms);
         let deliveries = u64::try_from(deliveries).ok();
         Ok(Self { idle_min_ms, ids, delivered_ms, deliveries, force, just_id, last_id })
     }
@@ -85,6 +86,8 @@ impl Options {
 #[derive(Default)]
 struct Changes {
     is_new: bool,
+    /// The consumer got an entry, so the propagated XCLAIM creates it.
+    has_assigned: bool,
     /// The group's position, if it must be propagated on its own.
     position: Option<(StreamId, Option<u64>)>,
     claimed: Claims,
@@ -93,25 +96,28 @@ struct Changes {
 }
 
 impl Changes {
-    fn note(&mut self, id: StreamId, pending: &Pending) {
-        self.claimed.push(id, &pending.consumer, pending.delivered_ms, pending.deliveries);
+    fn note(&mut self, id: StreamId, consumer: &[u8], pending: &Pending) {
+        self.claimed.push(id, consumer, pending.delivered_ms.max(0), pending.deliveries);
     }
 
-    fn tell(&self, ctx: &mut Ctx<'_>, key: &[u8], group: &[u8]) {
+    fn tell(&self, ctx: &mut Ctx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
         if self.is_new {
+            if !self.has_assigned {
+                ctx.effect_consumer(key, group, consumer);
+            }
             ctx.notify(EventClass::Stream, "xgroup-createconsumer", key);
         }
         self.claimed.propagate(ctx, (key, group), Some(self.last_id));
         if let Some(position) = self.position {
             ctx.effect_position(key, group, position);
         }
-        if self.position.is_some() || !self.claimed.is_empty() {
+        if self.is_new || self.position.is_some() || !self.claimed.is_empty() {
             ctx.touched_inside(key);
         }
     }
 }
 
-fn has_group(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<(), CommandError> {
+pub(super) fn has_group(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<(), CommandError> {
     let (key, name) = (args[1], args[2]);
     match ctx.keys().stream(key)?.and_then(|stream| stream.groups.get(name)) {
         Some(_) => Ok(()),
@@ -124,12 +130,12 @@ fn has_group(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<(), CommandError> {
 pub(super) fn xclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, name, consumer, now_ms) = (args[1], args[2], args[3], ctx.now_ms);
     has_group(ctx, args)?;
-    let options = Options::parse(args, now_ms)?;
+    let options = Options::parse(args, now_ms, ctx.is_replay())?;
     let (mut keys, reply) = ctx.split();
     let changes = keys.change_stream(key, Missing::Skip, |stream, _| {
         let Stream { log, groups } = stream;
         groups.change(name, |group| {
-            let mut changes = Changes::default();
+            let mut changes = Changes { is_new: group.see(consumer, now_ms), ..Changes::default() };
             if options.last_id > group.last_id {
                 group.last_id = options.last_id;
                 changes.position = Some((group.last_id, group.entries_read));
@@ -151,7 +157,7 @@ pub(super) fn xclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         if !changes.claimed.is_empty() {
             changes.position = None;
         }
-        changes.tell(ctx, key, name);
+        changes.tell(ctx, key, name, consumer);
     }
     DONE
 }
@@ -167,25 +173,25 @@ fn claim(
     let pending = group.pending().get(id).cloned();
     if log.get(id).is_none() {
         if let Some(pending) = pending {
-            changes.note(id, &pending);
+            changes.note(id, consumer, &pending);
             group.acknowledge(id);
         }
         return false;
     }
-    let before = match pending {
+    let (before, next) = match pending {
         Some(pending) => {
-            let idle_ms = now_ms.wrapping_sub(pending.delivered_ms);
+            let idle_ms = pending.idle_ms(now_ms);
             if options.idle_min_ms > 0 && idle_ms < options.idle_min_ms {
                 return false;
             }
-            pending.deliveries
+            (pending.deliveries, pending.next_deliveries())
         }
-        None if options.force => 1,
+        None if options.force => (1, 2),
         None => return false,
     };
-    let again = before.wrapping_add(u64::from(!options.just_id));
+    let again = if options.just_id { before } else { next };
     let deliveries = options.deliveries.unwrap_or(again);
-    changes.is_new |= group.see(consumer, now_ms);
+    changes.has_assigned = true;
     group.assign(id, consumer, options.delivered_ms, deliveries);
     group.note_active(consumer, Some(now_ms));
     changes.claimed.push(id, consumer, options.delivered_ms, deliveries);
@@ -246,13 +252,17 @@ pub(super) fn xautoclaim(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let changes = keys.change_stream(key, Missing::Skip, |stream, _| {
         let Stream { log, groups } = stream;
         groups.change(name, |group| {
-            let mut changes = Changes { last_id: group.last_id, ..Changes::default() };
+            let mut changes = Changes {
+                is_new: group.see(consumer, now_ms),
+                last_id: group.last_id,
+                ..Changes::default()
+            };
             claim_idle(log, group, (consumer, now_ms), &options, &mut changes, reply);
             changes
         })
     })?;
     if let Some(changes) = changes.flatten() {
-        changes.tell(ctx, key, name);
+        changes.tell(ctx, key, name, consumer);
     }
     DONE
 }
@@ -276,13 +286,14 @@ fn claim_idle(
             break;
         }
         if log.get(id).is_none() {
-            changes.note(id, pending);
+            changes.note(id, consumer, pending);
             gone.push(id);
             left -= 1;
         } else {
-            let idle_ms = now_ms.wrapping_sub(pending.delivered_ms);
+            let idle_ms = pending.idle_ms(now_ms);
             if options.idle_min_ms == 0 || idle_ms >= options.idle_min_ms {
-                let deliveries = pending.deliveries.wrapping_add(u64::from(!options.just_id));
+                let deliveries =
+                    if options.just_id { pending.deliveries } else { pending.next_deliveries() };
                 changes.claimed.push(id, consumer, now_ms, deliveries);
                 claimed.push((id, deliveries));
                 left -= 1;
@@ -293,7 +304,7 @@ fn claim_idle(
     write_id(reply, next.unwrap_or(StreamId::MIN));
     reply.array(claimed.len());
     for (id, deliveries) in claimed {
-        changes.is_new |= group.see(consumer, now_ms);
+        changes.has_assigned = true;
         group.assign(id, consumer, now_ms, deliveries);
         group.note_active(consumer, Some(now_ms));
         write_claimed(log, id, options.just_id, reply);

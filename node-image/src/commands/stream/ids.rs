@@ -5,7 +5,7 @@ use holdfast_store::stream::StreamId;
 
 use crate::commands::CommandError;
 
-const INVALID: CommandError =
+pub(super) const INVALID: CommandError =
     CommandError::new("ERR Invalid stream ID specified as stream command argument");
 
 /// The maximum length of an ID.

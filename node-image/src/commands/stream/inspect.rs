@@ -32,7 +32,11 @@ pub(super) fn help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
 /// Writes how many entries a group has yet to read, if that is known.
 fn write_lag(reply: &mut ReplyBuf, log: &Log, group: &Group) {
     let read = match group.entries_read {
-        _ if log.entries_added == 0 => Some(0),
+        _ if log.entries_added == 0 || log.is_empty() => Some(log.entries_added),
+        // Every remaining entry is ahead of the group.
+        _ if group.last_id.max(log.max_deleted_id) < log.first_id() => {
+            Some(log.entries_added.wrapping_sub(log.len()))
+        }
         Some(read) if !log.has_tombstone_from(group.last_id) => Some(read),
         _ => log.added_up_to(group.last_id),
     };
@@ -118,11 +122,17 @@ fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, CommandError> {
 
 /// `XINFO STREAM key [FULL [COUNT n]]`
 pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let now_ms = ctx.now_ms;
     let (mut keys, reply) = ctx.split();
     let stream = keys.stream(args[2])?.ok_or(CommandError::NO_SUCH_KEY)?;
     let full = parse_full(args)?;
-    reply.map(if full.is_some() { 9 } else { 10 });
+    let producers = producer_fields(&stream.log, now_ms);
+    reply.map(producers.len() + if full.is_some() { 9 } else { 10 });
     write_head(reply, &stream.log);
+    for (name, number) in producers {
+        reply.bulk_str(name);
+        reply.integer(number as i64);
+    }
     match full {
         Some(count) => write_full(reply, stream, count),
         None => {
@@ -142,6 +152,21 @@ pub(super) fn stream(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
     }
     DONE
+}
+
+/// The fields of Redis 8 appear only where their feature is in use, because some client libraries
+/// reject fields that they do not know.
+fn producer_fields(log: &Log, now_ms: i64) -> Vec<(&'static str, u64)> {
+    let Some(producers) = &log.producers else { return Vec::new() };
+    let (names, messages) = producers.tracked(now_ms);
+    vec![
+        ("idmp-duration", producers.window().duration_s),
+        ("idmp-maxsize", producers.window().size),
+        ("pids-tracked", names as u64),
+        ("iids-tracked", messages as u64),
+        ("iids-added", producers.added),
+        ("iids-duplicates", producers.duplicates),
+    ]
 }
 
 fn write_head(reply: &mut ReplyBuf, log: &Log) {
@@ -173,7 +198,7 @@ fn write_full(reply: &mut ReplyBuf, stream: &Stream, count: usize) {
     reply.bulk_str("groups");
     reply.array(stream.groups.len());
     for (name, group) in stream.groups.iter() {
-        reply.map(7);
+        reply.map(7 + usize::from(group.released_len() > 0));
         reply.bulk_str("name");
         reply.bulk(name);
         reply.bulk_str("last-delivered-id");
@@ -184,13 +209,17 @@ fn write_full(reply: &mut ReplyBuf, stream: &Stream, count: usize) {
         write_lag(reply, &stream.log, group);
         reply.bulk_str("pel-count");
         reply.integer(group.pending().len() as i64);
+        if group.released_len() > 0 {
+            reply.bulk_str("nacked-count");
+            reply.integer(group.released_len() as i64);
+        }
         reply.bulk_str("pending");
         reply.array(count.min(group.pending().len()));
         for (id, pending) in group.pending().iter().take(count) {
             reply.array(4);
             write_id(reply, id);
             reply.bulk(&pending.consumer);
-            reply.integer(pending.delivered_ms);
+            reply.integer(pending.delivered_ms.max(0));
             reply.integer(pending.deliveries as i64);
         }
         reply.bulk_str("consumers");

@@ -45,12 +45,12 @@ impl<'a> Filter<'a> {
             if written == self.count {
                 return false;
             }
-            let idle_ms = now_ms.saturating_sub(pending.delivered_ms);
+            let idle_ms = pending.idle_ms(now_ms);
             if self.idle_ms == 0 || idle_ms >= self.idle_ms {
                 reply.array(4);
                 write_id(reply, id);
                 reply.bulk(&pending.consumer);
-                reply.integer(idle_ms.max(0));
+                reply.integer(if pending.is_released() { -1 } else { idle_ms.max(0) });
                 reply.integer(pending.deliveries as i64);
                 written += 1;
             }

@@ -139,8 +139,14 @@ impl Position {
         Ok(position)
     }
 
-    fn check(&self, stream: &Stream) -> Result<(), CommandError> {
+    fn check(&self, stream: &Stream, is_replay: bool) -> Result<(), CommandError> {
         let log = &stream.log;
+        // Redis 7.0 and Holdfast 0.1.0 accept this, so their files and streams may have it.
+        if self.last_id < log.max_deleted_id && !is_replay {
+            return Err(CommandError::new(
+                "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+            ));
+        }
         if log.is_empty() {
             return Ok(());
         }
@@ -163,7 +169,8 @@ impl Position {
 pub(super) fn xsetid(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     let position = Position::parse(args.get(2..).unwrap_or_default())?;
-    let stream = ctx.keys().stream(key)?.map(|stream| position.check(stream));
+    let is_replay = ctx.is_replay();
+    let stream = ctx.keys().stream(key)?.map(|stream| position.check(stream, is_replay));
     stream.ok_or(CommandError::NO_SUCH_KEY)??;
     ctx.keys().change_stream(key, Missing::Skip, |stream, _| {
         let log = &mut stream.log;

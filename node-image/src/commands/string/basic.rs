@@ -6,6 +6,7 @@
 use holdfast_store::StringValue;
 use holdfast_store::number::IntText;
 
+use super::conditional::Comparison;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
@@ -23,6 +24,14 @@ pub(super) enum Expiry {
     Clear,
     /// EX, PX, EXAT or PXAT, with the position of its argument.
     At(ExpiryOption, usize),
+}
+
+impl Expiry {
+    /// The absolute time that the request sets, if any.
+    pub(super) fn at_ms(self, ctx: &Ctx<'_>, args: &[&[u8]]) -> Result<Option<i64>, CommandError> {
+        let Self::At(option, at) = self else { return Ok(None) };
+        option.at_ms(args[at], ctx.now_ms, ctx.command.name).map(Some)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,8 +70,8 @@ impl ExpiryOption {
 struct SetOptions {
     only_new: bool,
     only_old: bool,
-    /// The position of IFEQ's comparison value.
-    if_equal: Option<usize>,
+    /// With the position of its operand.
+    comparison: Option<(Comparison, usize)>,
     give_old: bool,
     expiry: Expiry,
 }
@@ -73,19 +82,19 @@ impl SetOptions {
         let mut at = first;
         while let Some(arg) = args.get(at) {
             let unsaid = options.expiry == Expiry::Unsaid;
-            let unconditional = options.if_equal.is_none();
+            let unconditional = options.comparison.is_none();
             if is_word(arg, "NX") && !options.only_old && unconditional {
                 options.only_new = true;
             } else if is_word(arg, "XX") && !options.only_new && unconditional {
                 options.only_old = true;
-            } else if is_word(arg, "IFEQ")
+            } else if let Some(comparison) = Comparison::parse(arg)
                 && unconditional
                 && !options.only_new
                 && !options.only_old
                 && at + 1 < args.len()
             {
                 at += 1;
-                options.if_equal = Some(at);
+                options.comparison = Some((comparison, at));
             } else if is_word(arg, "GET") {
                 options.give_old = true;
             } else if is_word(arg, "KEEPTTL") && (unsaid || options.expiry == Expiry::Keep) {
@@ -113,8 +122,23 @@ pub(super) fn store_keeping_expiry(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8]) 
     ctx.notify(EventClass::String, "set", key);
 }
 
+/// Deletes a key and propagates that. Returns false if there was none.
+pub(super) fn delete(ctx: &mut Ctx<'_>, key: &[u8]) -> bool {
+    let existed = ctx.keys().remove(key);
+    if existed {
+        ctx.touched(key);
+        ctx.effect(&[&b"DEL"[..], key]);
+        ctx.notify(EventClass::Generic, "del", key);
+    }
+    existed
+}
+
 /// Sets a string and propagates it.
 pub(super) fn store_string(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8], expiry_ms: Option<i64>) {
+    if expiry_ms.is_some_and(|at_ms| at_ms <= ctx.now_ms) && !ctx.is_replay() {
+        delete(ctx, key);
+        return;
+    }
     ctx.keys().set_text(key, value, expiry_ms);
     ctx.touched(key);
     ctx.notify(EventClass::String, "set", key);
@@ -127,9 +151,9 @@ pub(super) fn store_string(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8], expiry_m
     }
 }
 
-/// How SET uses its key: GET returns the old value and IFEQ reveals it, so both also read.
+/// How SET uses its key: GET returns the old value and a comparison reveals it, so both also read.
 pub(super) fn set_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
-    let tells = |arg: &&[u8]| is_word(arg, "GET") || is_word(arg, "IFEQ");
+    let tells = |arg: &&[u8]| is_word(arg, "GET") || Comparison::parse(arg).is_some();
     let gives = args.iter().skip(3).any(tells);
     if args.len() > 1 {
         visit(1, if gives { KeyUse::ReadWrite } else { KeyUse::Overwrite });
@@ -137,14 +161,11 @@ pub(super) fn set_keys(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> 
     args.len() > 1
 }
 
-/// `SET key value [NX|XX|IFEQ old] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
+/// `SET key value [NX|XX|IFEQ|IFNE|IFDEQ|IFDNE x] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
 pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (key, value) = (args[1], args[2]);
     let options = SetOptions::parse(args, 3)?;
-    let expiry_ms = match options.expiry {
-        Expiry::At(word, at) => Some(word.at_ms(args[at], ctx.now_ms, "set")?),
-        _ => None,
-    };
+    let expiry_ms = options.expiry.at_ms(ctx, args)?;
     if options.give_old {
         let (mut keys, reply) = ctx.split();
         match keys.string(key)? {
@@ -152,9 +173,11 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             None => reply.null(),
         }
     }
-    if let Some(at) = options.if_equal {
-        let equal = ctx.keys().text(key)?.is_some_and(|text| *text == *args[at]);
-        if !equal {
+    if let Some((comparison, at)) = options.comparison {
+        if comparison != Comparison::EQUAL {
+            ctx.request_needs_redis_8();
+        }
+        if !comparison.holds(ctx, key, args[at])? {
             if !options.give_old {
                 ctx.reply.null();
             }
@@ -228,11 +251,7 @@ pub(super) fn getset(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 pub(super) fn getdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let key = args[1];
     get(ctx, args)?;
-    if ctx.keys().remove(key) {
-        ctx.touched(key);
-        ctx.effect(&[&b"DEL"[..], key]);
-        ctx.notify(EventClass::Generic, "del", key);
-    }
+    delete(ctx, key);
     DONE
 }
 
@@ -256,31 +275,22 @@ pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         expiry = said;
         at += if expiry == Expiry::Clear { 1 } else { 2 };
     }
+    let at_ms = expiry.at_ms(ctx, args)?;
     let (mut keys, reply) = ctx.split();
     let Some(string) = keys.string(key)? else {
         reply.null();
         return DONE;
     };
-    let mark = reply.mark();
     answer_text(reply, &string.text());
-    match expiry {
-        Expiry::At(word, at) => {
-            let at_ms = match word.at_ms(args[at], ctx.now_ms, "getex") {
-                Ok(at_ms) => at_ms,
-                Err(error) => {
-                    ctx.reply.truncate(mark);
-                    return Err(error);
-                }
-            };
-            super::super::expire::set_or_delete(ctx, key, at_ms);
-        }
-        Expiry::Clear if matches!(ctx.keys().expiry_ms(key), Some(Some(_))) => {
+    match at_ms {
+        Some(at_ms) => super::super::expire::set_or_delete(ctx, key, at_ms),
+        None if expiry == Expiry::Clear && matches!(ctx.keys().expiry_ms(key), Some(Some(_))) => {
             ctx.keys().set_expiry(key, None);
             ctx.touched(key);
             ctx.effect(&[&b"PERSIST"[..], key]);
             ctx.notify(EventClass::Generic, "persist", key);
         }
-        _ => {}
+        None => {}
     }
     DONE
 }

@@ -1,26 +1,88 @@
-//! Valkey's conditional string commands, DELIFEQ and MSETEX.
+//! Conditional string commands: DELIFEQ, DELEX and MSETEX, the comparisons of SET, and DIGEST.
 //!
 //! Their result is replicated with commands that Redis 7.0 also understands.
 
 use holdfast_store::number::parse_i64;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::basic::{Expiry, ExpiryOption, store_keeping_expiry, store_string};
+use super::basic::{Expiry, ExpiryOption, delete, store_keeping_expiry, store_string};
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
-use crate::engine::keyspace::notify::EventClass;
+
+/// IFEQ, IFNE, IFDEQ or IFDNE.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Comparison {
+    of_digest: bool,
+    wants_equal: bool,
+}
+
+impl Comparison {
+    pub(super) const EQUAL: Self = Self { of_digest: false, wants_equal: true };
+
+    pub(super) fn parse(arg: &[u8]) -> Option<Self> {
+        let at = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].iter().position(|word| is_word(arg, word))?;
+        Some(Self { of_digest: at >= 2, wants_equal: at % 2 == 0 })
+    }
+
+    /// A missing key is unequal to everything.
+    pub(super) fn holds(
+        self,
+        ctx: &mut Ctx<'_>,
+        key: &[u8],
+        operand: &[u8],
+    ) -> Result<bool, CommandError> {
+        let is_equal = match ctx.keys().text(key)? {
+            None => false,
+            Some(text) if !self.of_digest => *text == *operand,
+            Some(text) if operand.len() == 16 => is_word(operand, &digest_of(&text)),
+            Some(_) => {
+                return Err(CommandError::new("ERR must be exactly 16 hexadecimal characters"));
+            }
+        };
+        Ok(is_equal == self.wants_equal)
+    }
+}
+
+fn digest_of(text: &[u8]) -> String {
+    format!("{:016x}", xxh3_64(text))
+}
+
+/// `DIGEST key`
+pub(super) fn digest(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let (mut keys, reply) = ctx.split();
+    match keys.text(args[1])? {
+        Some(text) => reply.bulk_str(&digest_of(&text)),
+        None => reply.null(),
+    }
+    DONE
+}
 
 /// `DELIFEQ key value`
 pub(super) fn delifeq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let is_deleted = Comparison::EQUAL.holds(ctx, args[1], args[2])? && delete(ctx, args[1]);
+    ctx.reply.integer(i64::from(is_deleted));
+    DONE
+}
+
+/// `DELEX key [IFEQ value|IFNE value|IFDEQ digest|IFDNE digest]`
+pub(super) fn delex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    const NO_STRING: &str = "ERR Key should be of string type if conditions are specified";
+    const NO_CONDITION: &str = "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
     let key = args[1];
-    let equal = ctx.keys().text(key)?.is_some_and(|text| *text == *args[2]);
-    if equal {
-        ctx.keys().remove(key);
-        ctx.touched(key);
-        ctx.effect(&[&b"DEL"[..], key]);
-        ctx.notify(EventClass::Generic, "del", key);
-    }
-    ctx.reply.integer(i64::from(equal));
+    let holds = match args[2..] {
+        [] => true,
+        [word, operand] => {
+            ctx.keys().text(key).map_err(|_| CommandError::new(NO_STRING))?.is_some()
+                && Comparison::parse(word)
+                    .ok_or(CommandError::new(NO_CONDITION))?
+                    .holds(ctx, key, operand)?
+        }
+        _ => return Err(CommandError::wrong_arity("delex")),
+    };
+    ctx.request_needs_redis_8();
+    let is_deleted = holds && delete(ctx, key);
+    ctx.reply.integer(i64::from(is_deleted));
     DONE
 }
 
@@ -69,10 +131,7 @@ pub(super) fn msetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let end = number.saturating_mul(2).saturating_add(2);
     let (pairs, _) = args.get(2..end).ok_or(CommandError::SYNTAX)?.as_chunks::<2>();
     let options = Options::parse(args, end)?;
-    let expiry_ms = match options.expiry {
-        Expiry::At(word, at) => Some(word.at_ms(args[at], ctx.now_ms, "msetex")?),
-        _ => None,
-    };
+    let expiry_ms = options.expiry.at_ms(ctx, args)?;
     if let Some(wanted) = options.wanted
         && pairs.iter().any(|[key, _]| ctx.keys().contains(key) != wanted)
     {

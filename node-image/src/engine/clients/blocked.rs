@@ -49,6 +49,8 @@ pub struct BlockedClients {
     positions: HashMap<ClientId, Vec<Position>>,
     touched: VecDeque<Key>,
     deadlines: BTreeSet<(i64, ClientId)>,
+    /// Clients in XREADGROUP CLAIM, for which the passing of time can make an entry available.
+    pub(crate) claimers: BTreeSet<ClientId>,
     /// The source of sequence numbers for arrivals and queues.
     counter: u64,
 }
@@ -72,6 +74,9 @@ impl BlockedClients {
     /// The client waits for what this command needs.
     pub fn add_command(&mut self, id: ClientId, blocked: &Blocked) {
         let (lane, block) = (Demand::of(blocked), &blocked.block);
+        if matches!(lane, Demand::Group(_, Some(_))) {
+            self.claimers.insert(id);
+        }
         self.insert(id, blocked.db, &block.keys, block.deadline_ms, |index| {
             let after = (lane == Demand::Stream).then(|| demand::read_position(blocked, index));
             (lane.clone(), after.flatten().unwrap_or_default())
@@ -106,6 +111,7 @@ impl BlockedClients {
 
     /// The client no longer waits for the keys with which it was added.
     pub fn remove(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
+        self.claimers.remove(&id);
         for (position, key) in self.positions.remove(&id).into_iter().flatten().zip(keys) {
             self.waiters.remove(&position);
             if let Entry::Occupied(mut queue) = self.queues.entry((db, key.clone())) {

@@ -7,7 +7,6 @@ use super::Core;
 use crate::base::effect_log::EntryKind;
 use crate::engine::clients::ClientId;
 use crate::engine::dispatch;
-use crate::engine::dispatch::context::Origin;
 use crate::engine::persistence::held_output;
 use crate::messages::reply::CommandError;
 
@@ -22,10 +21,21 @@ impl Core {
     /// to this node's log, so that offsets match and sub-replicas can follow. A transaction runs
     /// when its EXEC arrives, but its bytes are logged as they arrive.
     pub fn apply_replicated(&mut self, args: &[&[u8]], raw: &[u8]) {
+        // The failure has been logged and counted.
+        let _ = self.try_replicated(args, raw);
+    }
+
+    /// [`Core::apply_replicated`] with its result. A request that fails is not added to the log.
+    pub(crate) fn try_replicated(
+        &mut self,
+        args: &[&[u8]],
+        raw: &[u8],
+    ) -> Result<(), CommandError> {
         let id = self.primary_client;
         if args.is_empty() {
             // A primary that was restarted has empty lines where its log had a PING.
-            return self.log.append_raw(EntryKind::Filler, 0, None, raw);
+            self.log.append_raw(EntryKind::Filler, 0, None, raw);
+            return Ok(());
         }
         let before = self.changes;
         let db = self.clients.get(id).map_or(0, |client| client.db);
@@ -33,14 +43,15 @@ impl Core {
             |core: &Core| core.clients.get(id).is_some_and(|client| client.multi.is_some());
         let was_in_multi = in_multi(self);
         self.store.set_expiry_rule(ExpiryRule::Ignore);
-        let slot = dispatch::replay(self, id, Origin::Primary, args);
+        let slot = dispatch::replay(self, args);
         self.choose_expiry_rule();
         if !was_in_multi {
             self.persistence.transaction_start = self.log.end();
         }
         let counts = self.changes != before || was_in_multi || in_multi(self);
         let kind = if counts { EntryKind::Effect } else { EntryKind::Filler };
-        self.log.append_raw(kind, db, slot, raw);
+        self.log.append_raw(kind, db, slot?, raw);
+        Ok(())
     }
 
     /// Runs one request of a slot import stream, on the connection `id`. It is logged unchanged, so

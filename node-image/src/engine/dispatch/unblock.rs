@@ -10,11 +10,11 @@ use holdfast_wire::resp::{Mark, ReplyBuf};
 use holdfast_wire::slot::key_slot;
 
 use super::context::{Origin, Outcome};
-use super::{Call, close_reply, open_reply, run, write_timeout_reply};
-use crate::engine::acl;
+use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::core::Core;
+use crate::engine::{acl, persistence, replication};
 use crate::messages::reply::CommandError;
 
 /// A chain of wake-ups (a push wakes a client whose command wakes another, and so on) ends by
@@ -39,6 +39,30 @@ pub fn serve_touched(core: &mut Core) {
     }
 }
 
+/// Retries the clients in XREADGROUP CLAIM, because pending entries may have become idle. No
+/// admitted write precedes this one, so whatever stops writes must stop it too.
+pub(crate) fn retry_claimers(core: &mut Core) {
+    if core.blocked.claimers.is_empty()
+        || core.pauses.writes_paused(core.now_ms)
+        || core.replication.is_replica()
+        || replication::refuse_write(core).or_else(|| persistence::refuse_write(core)).is_some()
+    {
+        return;
+    }
+    for id in core.blocked.claimers.clone() {
+        let Some(blocked) = core.clients.get(id).and_then(|client| client.blocked.as_ref()) else {
+            continue;
+        };
+        let (db, command, keys, args) =
+            (blocked.db, blocked.command, blocked.block.keys.clone(), blocked.args.clone());
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        if !backpressure::must_wait(core, id, command, &args) {
+            keys.iter().for_each(|key| core.blocked.touched(db, key));
+        }
+    }
+    serve_touched(core);
+}
+
 /// Offers a key to the first client of a lane. True when the client waits no longer.
 fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u8>)) -> bool {
     let value = core.store.get_quietly(*db, key, core.now_ms);
@@ -47,7 +71,7 @@ fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u
     let is_worth_running = match lane {
         Demand::List => matches!(value, Some(Value::List(_))),
         Demand::SortedSet => matches!(value, Some(Value::SortedSet(_))),
-        Demand::Stream | Demand::Group(_) => true,
+        Demand::Stream | Demand::Group(..) => true,
     };
     // The key may have expired just now.
     core.end_unit();

@@ -153,11 +153,11 @@ fn place_in_log(core: &Core) -> Vec<(&'static str, String)> {
 
 /// Returns the RDB writer options of this node.
 pub fn writer_options(core: &Core) -> WriterOptions {
-    let databases = core.store.config().databases;
     WriterOptions {
         compress: core.config.yes(Name::Rdbcompression),
         checksum: core.config.yes(Name::Rdbchecksum),
-        timed_fields: (0..databases).any(|db| core.store.with_expiring_fields(db) > 0),
+        timed_fields: core.store.has_expiring_fields(),
+        extended_streams: core.store.has_extended_streams(),
         ..WriterOptions::with_limits(&core.store.limits())
     }
 }

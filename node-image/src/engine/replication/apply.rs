@@ -1,8 +1,10 @@
 //! Applies the primary's stream, request by request.
 
 use super::link::READ_BYTES;
+use super::refusal;
 use crate::engine::core::Core;
 use crate::engine::dispatch::Stream;
+use crate::engine::persistence::is_inside_transaction;
 
 /// Applies every complete request received so far.
 pub(super) fn apply(core: &mut Core) -> Result<(), String> {
@@ -14,8 +16,11 @@ pub(super) fn apply(core: &mut Core) -> Result<(), String> {
     let client = core.primary_client;
     let mut stream = Stream { client, input: &input, parser: &mut parser, at: &mut at };
     let result = stream.run(core, |core, args, raw| {
-        core.apply_replicated(args, raw);
-        Ok(())
+        let was_queueing = is_inside_transaction(core);
+        core.try_replicated(args, raw).map_err(|error| {
+            let is_torn = was_queueing && !is_inside_transaction(core);
+            refusal::of_request(core, args, &error, is_torn)
+        })
     });
     let result = result.map_err(|error| error.as_str().trim_start_matches("ERR ").to_owned());
     let Some(following) = &mut core.replication.following else { return result };

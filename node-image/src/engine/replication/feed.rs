@@ -11,7 +11,7 @@
 
 use holdfast_wire::id::NodeId;
 
-use super::field_expiry;
+use super::features;
 use super::from_file::{self, FromFile};
 use super::resume::stream_end;
 use super::sync::{Group, begin_waiting, catch_up, forget_groups, gather, give_up_slow};
@@ -72,6 +72,8 @@ pub struct Replica {
     pub knows_new_id: bool,
     /// It supports hash field expiry: Valkey 9 or later, or Holdfast.
     pub holds_fields: bool,
+    /// It understands the commands and formats of Redis 8.8.
+    pub(crate) knows_redis_8: bool,
     /// Offset up to which the stream was queued for it.
     pub given: u64,
     /// Offset that it has acknowledged.
@@ -97,15 +99,11 @@ pub struct Feed {
     pub(super) file_runs: u64,
     /// The log's final offset, once the node is shutting down.
     pub(super) closed_at: Option<u64>,
-    pub(super) fields: field_expiry::FieldExpiry,
+    /// For each [`features::Feature`].
+    pub(super) uses: [features::Use; 2],
 }
 
 impl Feed {
-    /// Records that the stream involves hash field expiry.
-    pub(crate) fn note_fields(&mut self) {
-        self.fields.note();
-    }
-
     /// Returns the number of connections that have requested the stream.
     pub fn len(&self) -> usize {
         self.asked().count()
@@ -137,6 +135,7 @@ impl Feed {
                 parts: Parts::ALL,
                 knows_new_id: false,
                 holds_fields: false,
+                knows_redis_8: false,
                 given: 0,
                 acked: 0,
                 acked_ms: now_ms,
@@ -196,7 +195,7 @@ pub fn on_psync(core: &mut Core, client: ClientId, asked: Option<(&[u8], u64)>) 
     // The stream cannot continue from a partial snapshot.
     let takes_all = core.replication.feed.of(client, now_ms).parts == Parts::ALL;
     let asked =
-        asked.filter(|(_, offset)| takes_all && field_expiry::understands(core, client, *offset));
+        asked.filter(|(_, offset)| takes_all && features::understands(core, client, *offset));
     let Some((id, offset)) = asked.filter(|(id, offset)| can_continue(core, id, *offset)) else {
         let older = |(id, offset): &(&[u8], u64)| {
             core.replication.history.continues(id, *offset) && *offset < core.log.start()
@@ -345,7 +344,7 @@ pub fn on_client_closed(core: &mut Core, client: ClientId) {
 
 /// Serves all replicas at the end of a turn.
 pub fn on_turn(core: &mut Core) {
-    field_expiry::on_turn(core);
+    features::on_turn(core);
     if core.replication.feed.replicas.is_empty() {
         return;
     }

@@ -5,13 +5,17 @@ use std::sync::Arc;
 
 use holdfast_wire::resp::request::encode;
 
+use super::features::REDIS_8_CAPABILITY;
 use super::history::StreamId;
-use super::link::{Stage, begin_stream, send};
+use super::link::{Stage, begin_stream, send, take};
 use super::receive::Receive;
 use super::{failover, feed};
 use crate::config::Name;
 use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
+
+/// Maximum length of a handshake reply.
+const LINE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct HandshakeStep {
@@ -52,7 +56,10 @@ pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
     if !ip.is_empty() {
         say(StepKind::Optional, &["REPLCONF", "ip-address", ip]);
     }
-    say(StepKind::Optional, &["REPLCONF", "capa", "eof", "capa", "psync2"]);
+    say(
+        StepKind::Optional,
+        &["REPLCONF", "capa", "eof", "capa", "psync2", "capa", REDIS_8_CAPABILITY],
+    );
     // A Valkey primary reads this as a Valkey version and sends what that version supports.
     say(StepKind::Optional, &["REPLCONF", "version", crate::VALKEY_VERSION]);
     if core.is_cluster() {
@@ -62,7 +69,34 @@ pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
     all
 }
 
-pub(super) fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
+/// Processes the reply lines of the handshake and PSYNC.
+pub(super) fn answers(core: &mut Core) -> Result<(), String> {
+    loop {
+        let Some(following) = &mut core.replication.following else { return Ok(()) };
+        let Some(end) = following.input.iter().position(|byte| *byte == b'\n') else {
+            let hopeless = following.input.len() > LINE_BYTES_MAX;
+            return if hopeless { Err("the primary's reply is too long".into()) } else { Ok(()) };
+        };
+        let line: Vec<u8> = following.input.drain(..=end).collect();
+        let line = line.trim_ascii_end();
+        if line.is_empty() {
+            continue;
+        }
+        match &mut following.stage {
+            Stage::Greeting { .. } => greeted(core, line)?,
+            Stage::Asking => {
+                answered(core, line)?;
+                // The remaining input belongs to the snapshot or the stream.
+                let Some(following) = &mut core.replication.following else { return Ok(()) };
+                let rest = std::mem::take(&mut following.input);
+                return take(core, &rest);
+            }
+            _ => return Ok(()),
+        }
+    }
+}
+
+fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     let Stage::Greeting { left } = &mut following.stage else { return Ok(()) };
     let kind = left.pop_front().map(|greeting| greeting.kind);
@@ -109,7 +143,7 @@ fn ask(core: &mut Core) {
     send(core, encode(&words));
 }
 
-pub(super) fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
+fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
     let goes_on = [&b"+FULLRESYNC"[..], b"+CONTINUE"].iter().any(|word| line.starts_with(word));
     if goes_on || failover::says_that_it_is_primary(line) {
         failover::done(core);

@@ -88,6 +88,11 @@ fn append_primary(core: &Core, out: &mut String) {
              master_sync_last_io_seconds_ago:0\r\n"
         );
     }
+    if let Some(reason) = &following.backoff.reason {
+        let seconds = (following.backoff.until_ms - core.now_ms).max(0) / 1000;
+        let _ =
+            write!(out, "master_sync_error:{reason}\r\nmaster_sync_retry_seconds:{seconds}\r\n");
+    }
     if let Some(since_ms) = following.down_since_ms {
         let seconds = (core.now_ms - since_ms) / 1000;
         let _ = write!(out, "master_link_down_since_seconds:{seconds}\r\n");

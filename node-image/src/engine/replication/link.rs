@@ -21,9 +21,10 @@ use mio::{Interest, Token};
 
 use super::ack::{self, Acks};
 use super::apply::apply;
-use super::handshake::{HandshakeStep, answered, greeted, greetings};
+use super::handshake::{HandshakeStep, answers, greetings};
 use super::history::StreamId;
 use super::receive::{Receive, memory_limit};
+use super::refusal::{Backoff, back_off};
 use super::{PrimaryAddress, feed};
 use crate::config::Name;
 use crate::engine::clients::watch;
@@ -44,8 +45,6 @@ const TURN_BUDGET: Duration = Duration::from_millis(5);
 pub(super) const READ_BYTES: usize = 16 << 10;
 /// Input buffered during a pause. Beyond this, the primary has to buffer the rest.
 const PAUSED_BYTES_MAX: usize = 16 << 20;
-/// Maximum length of a handshake reply.
-const LINE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) enum Stage {
@@ -85,6 +84,7 @@ pub struct PrimaryLink {
     /// The socket may have unread bytes.
     pub(super) more: bool,
     pub(super) acks: Acks,
+    pub(super) backoff: Backoff,
     /// CLIENT PAUSE is active, so input is buffered but not applied.
     paused: bool,
     /// This node is about to be promoted.
@@ -107,6 +107,7 @@ impl PrimaryLink {
             stage_since_ms: now_ms,
             more: false,
             acks: Acks::default(),
+            backoff: Backoff::default(),
             paused: false,
             ends: false,
         }
@@ -186,6 +187,7 @@ pub fn drop_link(core: &mut Core) {
     following.at = 0;
     following.parser = Parser::new();
     following.output.clear();
+    following.acks = Acks::default();
     following.more = false;
     if let Stage::Receiving { receive, .. } = before {
         // A partly received snapshot may be large, so free it lazily.
@@ -211,7 +213,9 @@ pub fn cron(core: &mut Core) {
     let heard_ms = following.last_contact_ms.unwrap_or(0).max(following.stage_since_ms);
     let (acked_ms, silence) = (following.acks.sent_ms, silence(&following.stage));
     match &following.stage {
-        Stage::Resting { until_ms } if now_ms >= *until_ms => connect(core),
+        Stage::Resting { until_ms } if now_ms >= following.backoff.until_ms.max(*until_ms) => {
+            connect(core)
+        }
         Stage::Resting { .. } => {}
         _ if now_ms - heard_ms > timeout_ms => fail(core, silence),
         Stage::Streaming if now_ms - acked_ms >= ACK_MS => ack::send_ack(core),
@@ -420,7 +424,7 @@ pub(super) fn take(core: &mut Core, bytes: &[u8]) -> Result<(), String> {
     let now_ms = core.now_ms;
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     if let Stage::Receiving { receive, .. } = &mut following.stage {
-        return match receive.take(bytes, now_ms)? {
+        return match receive.take(bytes, now_ms).map_err(|why| back_off(core, &why))? {
             None => Ok(()),
             Some(behind) => {
                 exchange(core);
@@ -436,39 +440,13 @@ pub(super) fn take(core: &mut Core, bytes: &[u8]) -> Result<(), String> {
     if following.paused { Ok(()) } else { apply(core) }
 }
 
-/// Processes the reply lines of the handshake and PSYNC.
-fn answers(core: &mut Core) -> Result<(), String> {
-    loop {
-        let Some(following) = &mut core.replication.following else { return Ok(()) };
-        let Some(end) = following.input.iter().position(|byte| *byte == b'\n') else {
-            let hopeless = following.input.len() > LINE_BYTES_MAX;
-            return if hopeless { Err("the primary's reply is too long".into()) } else { Ok(()) };
-        };
-        let line: Vec<u8> = following.input.drain(..=end).collect();
-        let line = line.trim_ascii_end();
-        if line.is_empty() {
-            continue;
-        }
-        match &mut following.stage {
-            Stage::Greeting { .. } => greeted(core, line)?,
-            Stage::Asking => {
-                answered(core, line)?;
-                // The remaining input belongs to the snapshot or the stream.
-                let Some(following) = &mut core.replication.following else { return Ok(()) };
-                let rest = std::mem::take(&mut following.input);
-                return take(core, &rest);
-            }
-            _ => return Ok(()),
-        }
-    }
-}
-
 pub(super) fn begin_stream(core: &mut Core) {
     let now_ms = core.now_ms;
     if let Some(following) = &mut core.replication.following {
         following.stage = Stage::Streaming;
         following.stage_since_ms = now_ms;
         following.down_since_ms = None;
+        following.backoff.reason = None;
         following.parser = Parser::new();
     }
     heard(core);

@@ -15,8 +15,8 @@
 use std::io;
 use std::sync::Arc;
 
+use super::features;
 use super::feed::{Feed, Replica, Stage, name, push};
-use super::field_expiry;
 use crate::config::Name;
 use crate::disk::encoder::Target;
 use crate::disk::path_in_dir;
@@ -224,7 +224,7 @@ pub(super) fn begin_waiting(core: &mut Core) {
     if persistence::is_inside_transaction(core) {
         return;
     }
-    field_expiry::refuse_waiting(core);
+    features::refuse_waiting(core);
     // Replicas with the same requirements share a snapshot.
     let waits = |r: &&Replica| r.stage == Stage::Waiting;
     let mut kinds: Vec<(bool, Parts)> = Vec::new();

@@ -12,17 +12,20 @@ impl Entry {
 
     /// The hash that it holds.
     pub(crate) fn hash(&self) -> Option<&Hash> {
-        if form_of(self.header()) != FORM_VALUE {
-            return None;
-        }
-        match self.content() {
-            Content::Value(Value::Hash(hash)) => Some(hash),
+        match self.boxed_value()? {
+            Value::Hash(hash) => Some(hash),
             _ => None,
         }
     }
 
-    /// Whether it holds a hash with fields that expire.
-    pub(crate) fn has_expiring_fields(&self) -> bool {
-        self.hash().is_some_and(|hash| hash.expiring() > 0)
+    /// Its value, unless that is a short string.
+    pub(crate) fn boxed_value(&self) -> Option<&Value> {
+        if form_of(self.header()) != FORM_VALUE {
+            return None;
+        }
+        match self.content() {
+            Content::Value(value) => Some(value),
+            _ => None,
+        }
     }
 }

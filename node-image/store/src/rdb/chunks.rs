@@ -9,7 +9,8 @@ use std::borrow::Cow;
 use std::iter::once;
 use std::ops::Deref;
 
-use super::{NODE_PACKED, NODE_PLAIN, kind, stream};
+use super::format::REDIS_FIELD_EXPIRY_MS_MAX;
+use super::{NODE_PACKED, NODE_PLAIN, WriterOptions, kind, stream};
 use crate::hash::Hash;
 use crate::list::List;
 use crate::listpack::Builder;
@@ -84,13 +85,16 @@ impl<'a> Chunks<'a> {
         Self::Block(Box::new(pieces))
     }
 
-    /// All chunks of a value. A list element of at least `plain_from_bytes` gets its own node.
-    pub(super) fn of(value: &'a Value, plain_from_bytes: usize) -> Self {
+    /// All chunks of a value.
+    pub(super) fn of(value: &'a Value, options: WriterOptions) -> Self {
         match value {
             Value::String(string) => Self::one(string.text()),
-            Value::List(list) => Self::row(of_list(list, plain_from_bytes)),
+            Value::List(list) => Self::row(of_list(list, options.list_plain_from_bytes)),
             Value::Hash(hash) => match hash.to_listpack() {
                 Some(block) => Self::One(Some(Chunk::made(block))),
+                None if kind_of(value, options) == kind::HASH_METADATA => {
+                    Self::row(of_redis_hash(hash))
+                }
                 None => Self::row(of_hash(hash)),
             },
             Value::Set(set) => match set.as_intset() {
@@ -108,17 +112,18 @@ impl<'a> Chunks<'a> {
 
 /// The RDB type that a value is written as. A set of integers is an intset. The RDB version that we
 /// write has no listpack encoding for sets.
-pub(super) fn kind_of(value: &Value) -> u8 {
+pub(super) fn kind_of(value: &Value, options: WriterOptions) -> u8 {
     match value {
         Value::String(_) => kind::STRING,
         Value::List(_) => kind::LIST_QUICKLIST_2,
         Value::Hash(hash) if hash.is_small() => kind::HASH_LISTPACK,
-        Value::Hash(hash) if hash.expiring() > 0 => kind::HASH_TIMED,
+        Value::Hash(hash) if hash.expiring() > 0 => options.timed_kind(),
         Value::Hash(_) => kind::HASH,
         Value::Set(set) if set.as_intset().is_some() => kind::SET_INTSET,
         Value::Set(_) => kind::SET,
         Value::SortedSet(set) if set.is_small() => kind::SORTED_SET_LISTPACK,
         Value::SortedSet(_) => kind::SORTED_SET_2,
+        Value::Stream(stream) if stream.is_extended() => kind::STREAM_5,
         Value::Stream(_) => kind::STREAM_2,
     }
 }
@@ -170,6 +175,18 @@ fn of_hash(hash: &Hash) -> impl Iterator<Item = Chunk<'_>> {
         [Chunk::text(name), Chunk::text(value)].into_iter().chain(expiry)
     });
     once(Chunk::Length(hash.len() as u64)).chain(fields)
+}
+
+/// A field's distance is 0 without an expiry, and 1 for the earliest expiry.
+fn of_redis_hash(hash: &Hash) -> impl Iterator<Item = Chunk<'_>> {
+    let clamped = |at_ms: i64| at_ms.clamp(1, REDIS_FIELD_EXPIRY_MS_MAX);
+    let earliest_ms = hash.iter_timed().filter_map(|(.., at_ms)| at_ms).min().map_or(1, clamped);
+    let fields = hash.iter_timed().flat_map(move |(name, value, at_ms)| {
+        let distance = at_ms.map_or(0, |at_ms| clamped(at_ms) - earliest_ms + 1);
+        [Chunk::Length(distance as u64), Chunk::text(name), Chunk::text(value)]
+    });
+    let head = [Chunk::PackedElement(earliest_ms.to_le_bytes()), Chunk::Length(hash.len() as u64)];
+    head.into_iter().chain(fields)
 }
 
 fn of_set(set: &Set) -> impl Iterator<Item = Chunk<'_>> {

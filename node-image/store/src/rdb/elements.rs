@@ -6,14 +6,14 @@
 use super::cursor::{Cursor, Length, Stop, damaged};
 use super::reader::Version;
 use super::stream::PartialStream;
-use super::{NODE_PACKED, NODE_PLAIN, Problem, kind, legacy, scores, unknown_type};
+use super::{NODE_PACKED, NODE_PLAIN, Problem, kind, legacy, module_type, scores, unknown_type};
 use crate::entry::INLINE_BYTES_MAX;
 use crate::hash::Hash;
 use crate::intset::IntSet;
 use crate::limits::Limits;
 use crate::list::{End, List};
 use crate::listpack;
-use crate::number::IntText;
+use crate::number::{IntText, parse_i64};
 use crate::set::Set;
 use crate::sorted_set::SortedSet;
 use crate::string::StringValue;
@@ -27,6 +27,7 @@ const LONG_BYTES: u64 = 64 << 10;
 const SEEN_PART: u64 = 8;
 
 const TWICE: &str = "duplicate hash field";
+const BAD_EXPIRY: &str = "invalid expiry of a hash field";
 
 /// A value of which the first bytes were read.
 pub(crate) enum Begun {
@@ -84,7 +85,7 @@ pub(super) enum Growing {
 impl Growing {
     fn of(code: u8) -> Self {
         match code {
-            kind::HASH | kind::HASH_TIMED => Self::Hash(Hash::new()),
+            kind::HASH | kind::HASH_TIMED | kind::HASH_METADATA => Self::Hash(Hash::new()),
             kind::SET => Self::Set(Set::new()),
             kind::SORTED_SET | kind::SORTED_SET_2 => Self::SortedSet(SortedSet::new()),
             _ => Self::List(List::new()),
@@ -106,6 +107,8 @@ impl Growing {
 pub(crate) struct Elements {
     form: u8,
     left: u64,
+    /// What the expiries of hash fields are relative to, in Redis' dialect.
+    earliest_ms: u64,
     grown: Growing,
 }
 
@@ -121,22 +124,27 @@ pub(crate) fn begin(
         kind::STRING => return text(cursor),
         // In later Redis versions this type code means something else.
         kind::HASH_TIMED if !from.is_valkey() => return Err(Stop::Bad(unknown_type(code))),
+        kind::HASH_METADATA.. if from.is_valkey() => return damaged("unknown value type"),
+        kind::MODULE => return Err(Stop::Bad(module_type(cursor.length()?))),
         kind::LIST
         | kind::LIST_QUICKLIST
         | kind::LIST_QUICKLIST_2
         | kind::HASH
         | kind::HASH_TIMED
+        | kind::HASH_METADATA
         | kind::SET
         | kind::SORTED_SET
         | kind::SORTED_SET_2 => {
+            let is_relative = code == kind::HASH_METADATA;
+            let earliest_ms = if is_relative { u64::from_le_bytes(cursor.array()?) } else { 0 };
             let left = cursor.length()?;
             if left == 0 {
                 return Err(Stop::Bad(Problem::Empty));
             }
-            let elements = Elements { form: code, left, grown: Growing::of(code) };
+            let elements = Elements { form: code, left, earliest_ms, grown: Growing::of(code) };
             return Ok(Begun::Partial(Partial::Elements(elements)));
         }
-        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 => {
+        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             return Ok(Begun::Partial(Partial::Stream(Box::new(PartialStream::new(code)))));
         }
         kind::LIST_ZIPLIST => list(blob(legacy::ziplist(&cursor.string()?))?, limits)?,
@@ -153,6 +161,10 @@ pub(crate) fn begin(
         kind::HASH_LISTPACK => {
             let elements = blob(listpack_elements(&cursor.string()?))?;
             hash(elements, "a hash is a listpack with dup elements", limits)?
+        }
+        kind::HASH_LISTPACK_EX => {
+            cursor.take(8)?;
+            timed_hash(&blob(listpack_elements(&cursor.string()?))?, limits)?
         }
         other => return Err(Stop::Bad(unknown_type(other))),
     };
@@ -188,17 +200,19 @@ impl Elements {
                 };
                 scores::add(set, &member, score, limits)?;
             }
+            Growing::Hash(hash) if self.form == kind::HASH_METADATA => {
+                let distance = cursor.length()?.checked_sub(1);
+                let (field, value) = (cursor.string()?, cursor.string()?);
+                let at_ms = distance.map(|ms| i64::try_from(self.earliest_ms.saturating_add(ms)));
+                let Ok(at_ms) = at_ms.transpose() else { return damaged(BAD_EXPIRY) };
+                add_field(hash, &field, &value, at_ms, limits)?;
+            }
             Growing::Hash(hash) => {
                 let (field, value) = (cursor.string()?, cursor.string()?);
                 // -1 means no expiry.
                 let is_timed = self.form == kind::HASH_TIMED;
                 let at_ms = if is_timed { i64::from_le_bytes(cursor.array()?) } else { -1 };
-                if !hash.set(&field, &value, limits) {
-                    return damaged(TWICE);
-                }
-                if at_ms >= 0 {
-                    hash.set_expiry(&field, Some(at_ms), limits);
-                }
+                add_field(hash, &field, &value, (at_ms >= 0).then_some(at_ms), limits)?;
             }
             Growing::Set(set) => add_member(set, &cursor.string()?, limits)?,
             Growing::List(list) => add_node(list, self.form, cursor, limits)?,
@@ -269,6 +283,35 @@ fn hash(elements: Vec<Vec<u8>>, twice: &'static str, limits: &Limits) -> Result<
         }
     }
     Ok(hash.into())
+}
+
+/// From field, value and expiry in turn. An expiry of 0 means none.
+fn timed_hash(elements: &[Vec<u8>], limits: &Limits) -> Result<Value, Stop> {
+    let (triples, []) = elements.as_chunks::<3>() else {
+        return damaged("a hash has an incomplete field");
+    };
+    let mut hash = Hash::new();
+    for [field, value, at_ms] in triples {
+        let Some(at_ms @ 0..) = parse_i64(at_ms) else { return damaged(BAD_EXPIRY) };
+        add_field(&mut hash, field, value, (at_ms > 0).then_some(at_ms), limits)?;
+    }
+    if hash.is_empty() { Err(Stop::Bad(Problem::Empty)) } else { Ok(hash.into()) }
+}
+
+fn add_field(
+    hash: &mut Hash,
+    field: &[u8],
+    value: &[u8],
+    at_ms: Option<i64>,
+    limits: &Limits,
+) -> Result<(), Stop> {
+    if !hash.set(field, value, limits) {
+        return damaged(TWICE);
+    }
+    if at_ms.is_some() {
+        hash.set_expiry(field, at_ms, limits);
+    }
+    Ok(())
 }
 
 fn intset_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {

@@ -8,9 +8,10 @@
 
 use super::cursor::{Cursor, Stop};
 use super::elements::{Begun, begin};
+use super::format::version_of;
 use super::reader::Version;
 use super::writer::{Writer, WriterOptions};
-use super::{Problem, RdbError, VERSION_VALKEY, VERSION_WRITTEN, kind, opcode};
+use super::{Problem, RdbError, VERSION_WRITTEN, opcode};
 use crate::crc64::crc64;
 use crate::limits::Limits;
 use crate::value::Value;
@@ -19,8 +20,7 @@ const FOOTER_BYTES: usize = 10;
 
 /// Appends the footer to `body`, which is a type and its value.
 pub fn seal_payload(mut body: Vec<u8>) -> Vec<u8> {
-    let timed = body.first() == Some(&kind::HASH_TIMED);
-    let version = if timed { VERSION_VALKEY } else { VERSION_WRITTEN };
+    let version = body.first().copied().map_or(VERSION_WRITTEN, version_of);
     body.extend_from_slice(&version.to_le_bytes());
     let sum = crc64(0, &body);
     body.extend_from_slice(&sum.to_le_bytes());

@@ -242,19 +242,22 @@ impl Reader {
             opcode::IDLE => self.ahead.usage = Some(Usage::IdleS(cursor.length()?)),
             opcode::FREQUENCY => self.ahead.usage = Some(Usage::Frequency(cursor.byte()?)),
             // A hint for sizing tables, which grow by themselves.
-            opcode::SLOT_SIZES if self.version.number >= VERSION_READ_MAX => {
+            opcode::SLOT_SIZES if self.version.number >= 11 => {
                 for _ in 0..3 {
                     cursor.length()?;
                 }
             }
             // Slots that a Valkey node is importing. Their keys arrive like any others, and the
             // replication stream decides what happens to them.
-            opcode::SLOT_IMPORT if self.version.number >= VERSION_READ_MAX => {
+            opcode::SLOT_IMPORT if self.version.valkey || self.version.number == 11 => {
                 cursor.string()?;
                 // A first and a last slot for each range.
                 for _ in 0..cursor.length()?.saturating_mul(2) {
                     cursor.length()?;
                 }
+            }
+            opcode::SLOT_IMPORT => {
+                return Err(Stop::Bad(Problem::Content("a module's key metadata")));
             }
             opcode::FUNCTION => item = Some(Item::Library(cursor.string()?)),
             opcode::FUNCTION_BEFORE_7 => return Err(Stop::Bad(EARLY_LIBRARY)),

@@ -5,16 +5,21 @@
 //!   groups (name, last id, [entries read], pending*, consumers (name, seen, [active], ids*)*)*
 //! ```
 //!
-//! We write type 19. Type 15 lacks the fields in brackets, and `active` exists only from type 21.
+//! Type 15 lacks the fields in brackets, and `active` exists only from type 21. Type 26 ends with
+//! the idempotent producers (`producers.rs`). Type 27 also ends each group with the ids that XNACK
+//! has released. We write type 19 unless the stream needs 27.
+//!
 //! Redundant data is cross-checked: the length against the nodes, and each consumer's pending ids
 //! against its group. Redis' test suite matches some of the error texts.
 
 use std::iter::once;
+use std::sync::Arc;
 
 use super::chunks::Chunk;
 use super::cursor::{Cursor, Stop, damaged};
+use super::producers::{self, PartialProducers};
 use super::{Problem, kind};
-use crate::stream::{BadNode, Group, IdMap, Stream, StreamId};
+use crate::stream::{BadNode, Group, IdMap, Producers, Stream, StreamId};
 use crate::string::Text;
 
 /// The encoding of an unknown `entries-read` counter.
@@ -40,31 +45,42 @@ pub(super) fn pieces(stream: &Stream) -> impl Iterator<Item = Chunk<'_>> {
         log.entries_added,
         stream.groups.len() as u64,
     ];
-    let groups = stream.groups.iter();
-    let groups = groups.flat_map(|(name, group)| once(name_piece(name)).chain(group_pieces(group)));
-    once(count).chain(nodes).chain(head.map(Chunk::Length)).chain(groups)
+    let (groups, is_extended) = (stream.groups.iter(), stream.is_extended());
+    let groups = groups.flat_map(move |(name, group)| {
+        once(name_piece(name)).chain(group_pieces(group, is_extended))
+    });
+    let producers = is_extended.then(|| producers::chunks(log.producers.as_deref()));
+    once(count)
+        .chain(nodes)
+        .chain(head.map(Chunk::Length))
+        .chain(groups)
+        .chain(producers.into_iter().flatten())
 }
 
-fn name_piece(name: &[u8]) -> Chunk<'_> {
+pub(super) fn name_piece(name: &[u8]) -> Chunk<'_> {
     Chunk::text(Text::Bytes(name))
 }
 
-fn group_pieces(group: &Group) -> impl Iterator<Item = Chunk<'_>> {
+fn group_pieces(group: &Group, is_extended: bool) -> impl Iterator<Item = Chunk<'_>> {
     let entries_read = group.entries_read.unwrap_or(UNKNOWN);
     let pending = group.pending().len() as u64;
     let head = [group.last_id.ms, group.last_id.seq, entries_read, pending].map(Chunk::Length);
     let pending = group.pending().iter().flat_map(|(id, pending)| {
-        let delivered = Chunk::PackedElement(pending.delivered_ms.to_le_bytes());
+        let delivered = Chunk::PackedElement(pending.delivered_ms.max(0).to_le_bytes());
         [Chunk::Id(id.to_bytes()), delivered, Chunk::Length(pending.deliveries)]
     });
     let consumers = group.consumers();
     let count = Chunk::Length(consumers.len() as u64);
-    let consumers = consumers.flat_map(|(name, consumer)| {
+    let consumers = consumers.flat_map(move |(name, consumer)| {
         let seen = Chunk::PackedElement(consumer.seen_ms.to_le_bytes());
         let owned = consumer.pending_from(StreamId::MIN).map(|id| Chunk::Id(id.to_bytes()));
-        [name_piece(name), seen, Chunk::Length(consumer.pending() as u64)].into_iter().chain(owned)
+        let active = Chunk::PackedElement(consumer.active_ms.unwrap_or(-1).to_le_bytes());
+        let head = [name_piece(name), seen].into_iter().chain(is_extended.then_some(active));
+        head.chain([Chunk::Length(consumer.pending() as u64)]).chain(owned)
     });
-    head.into_iter().chain(pending).chain(once(count)).chain(consumers)
+    let released = is_extended.then_some(Chunk::Length(group.released_len() as u64)).into_iter();
+    let released = released.chain(group.released().map(|id| Chunk::Id(id.to_bytes())));
+    head.into_iter().chain(pending).chain(once(count)).chain(consumers).chain(released)
 }
 
 /// The next part to read, and how many of its kind remain.
@@ -76,6 +92,8 @@ enum Next {
     Pending(u64),
     Consumer(u64),
     Owned(u64),
+    Released(u64),
+    Producers,
     End,
 }
 
@@ -92,6 +110,7 @@ pub(crate) struct PartialStream {
     /// The group's pending entries whose consumer has not been read yet.
     unowned: IdMap<(i64, u64)>,
     consumer: Vec<u8>,
+    producers: PartialProducers,
 }
 
 impl PartialStream {
@@ -106,6 +125,7 @@ impl PartialStream {
             group: Group::default(),
             unowned: IdMap::default(),
             consumer: Vec::new(),
+            producers: PartialProducers::default(),
         }
     }
 
@@ -121,6 +141,10 @@ impl PartialStream {
                 self.read_node(cursor)?;
                 Next::Nodes(left - 1)
             }
+            Next::Group(0) if self.code >= kind::STREAM_4 => {
+                self.producers = PartialProducers::begin(cursor)?;
+                Next::Producers
+            }
             Next::Group(0) => Next::End,
             Next::Group(left) => {
                 let pending = self.read_group(cursor)?;
@@ -132,7 +156,8 @@ impl PartialStream {
                 self.read_pending(cursor)?;
                 Next::Pending(left - 1)
             }
-            Next::Consumer(0) => {
+            Next::Consumer(0) if self.code == kind::STREAM_5 => Next::Released(cursor.length()?),
+            Next::Consumer(0) | Next::Released(0) => {
                 self.end_group()?;
                 Next::Group(self.groups_left)
             }
@@ -146,6 +171,11 @@ impl PartialStream {
                 self.read_owned(cursor)?;
                 Next::Owned(left - 1)
             }
+            Next::Released(left) => {
+                self.read_released(cursor)?;
+                Next::Released(left - 1)
+            }
+            Next::Producers => self.read_producers(cursor)?,
             Next::End => Next::End,
         };
         Ok(matches!(self.next, Next::End))
@@ -219,7 +249,7 @@ impl PartialStream {
         let seen_ms = i64::from_le_bytes(cursor.array()?);
         // Older types have no active time, and the seen time is the best estimate.
         let mut active_ms = Some(seen_ms);
-        if self.code == kind::STREAM_3 {
+        if self.code >= kind::STREAM_3 {
             active_ms = Some(i64::from_le_bytes(cursor.array()?)).filter(|at_ms| *at_ms >= 0);
         }
         let owned = cursor.length()?;
@@ -243,6 +273,23 @@ impl PartialStream {
         Ok(())
     }
 
+    fn read_released(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Stop> {
+        let id = StreamId::from_bytes(cursor.array()?);
+        let Some((_, deliveries)) = self.unowned.remove(id) else {
+            return damaged("a released entry has a consumer or is not pending");
+        };
+        self.group.release(id, deliveries);
+        Ok(())
+    }
+
+    fn read_producers(&mut self, cursor: &mut Cursor<'_>) -> Result<Next, Stop> {
+        let Some(producers) = self.producers.step(cursor)? else { return Ok(Next::Producers) };
+        // Redis writes this part for every stream. An unused one stays in the older format.
+        self.stream.log.producers =
+            (producers != Producers::default()).then(|| Arc::new(producers));
+        Ok(Next::End)
+    }
+
     fn end_group(&mut self) -> Result<(), Stop> {
         if !self.unowned.is_empty() {
             return damaged("a pending entry has no consumer");
@@ -256,7 +303,7 @@ impl PartialStream {
     }
 }
 
-fn id(cursor: &mut Cursor<'_>) -> Result<StreamId, Stop> {
+pub(super) fn id(cursor: &mut Cursor<'_>) -> Result<StreamId, Stop> {
     Ok(StreamId { ms: cursor.length()?, seq: cursor.length()? })
 }
 

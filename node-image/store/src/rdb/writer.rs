@@ -5,7 +5,7 @@
 //! bytes. Strings and listpacks from 21 bytes to 16 MiB are compressed if that saves space.
 
 use super::chunks::{Bytes, Chunk, Chunks, kind_of};
-use super::{VERSION_VALKEY, VERSION_WRITTEN, opcode};
+use super::opcode;
 use crate::access::Usage;
 use crate::crc64::crc64;
 use crate::limits::{LIST_PLAIN_FROM_BYTES, Limits};
@@ -30,8 +30,12 @@ pub struct WriterOptions {
     pub compress: bool,
     /// Compute the checksum (`rdbchecksum`). Otherwise it is 0, which readers do not verify.
     pub checksum: bool,
-    /// Whether any hash field has an expiry, which requires Valkey's variant of the format.
+    /// Whether any hash field has an expiry.
     pub timed_fields: bool,
+    /// Whether any stream [is extended](crate::stream::Stream::is_extended).
+    pub extended_streams: bool,
+    /// Write expiring hash fields as Redis does instead of as Valkey does.
+    pub redis_dialect: bool,
     /// A list element of at least this size gets its own node.
     pub list_plain_from_bytes: usize,
 }
@@ -42,6 +46,8 @@ impl Default for WriterOptions {
             compress: true,
             checksum: true,
             timed_fields: false,
+            extended_streams: false,
+            redis_dialect: false,
             list_plain_from_bytes: LIST_PLAIN_FROM_BYTES,
         }
     }
@@ -50,7 +56,11 @@ impl Default for WriterOptions {
 impl WriterOptions {
     /// The default options with the thresholds of `limits`.
     pub fn with_limits(limits: &Limits) -> Self {
-        Self { list_plain_from_bytes: limits.list_plain_from_bytes, ..Self::default() }
+        Self {
+            list_plain_from_bytes: limits.list_plain_from_bytes,
+            redis_dialect: limits.redis_dialect,
+            ..Self::default()
+        }
     }
 }
 
@@ -83,12 +93,7 @@ impl Writer {
     /// A writer whose first bytes are the header.
     pub fn new(options: WriterOptions) -> Self {
         let mut writer = Self::bare(options);
-        let header = if options.timed_fields {
-            format!("VALKEY{VERSION_VALKEY:03}")
-        } else {
-            format!("REDIS{VERSION_WRITTEN:04}")
-        };
-        writer.out.extend_from_slice(header.as_bytes());
+        writer.out.extend_from_slice(options.header().as_bytes());
         writer
     }
 
@@ -144,14 +149,14 @@ impl Writer {
             Some(Usage::Frequency(counter)) => self.out.extend([opcode::FREQUENCY, counter]),
             None => {}
         }
-        self.out.push(kind_of(value));
+        self.out.push(kind_of(value, self.options));
         self.push_string(key);
         self.rest(value)
     }
 
     /// All of a value, without its type.
     pub(super) fn rest<'a>(&self, value: &'a Value) -> Rest<'a> {
-        Rest { pieces: Chunks::of(value, self.options.list_plain_from_bytes), long: None }
+        Rest { pieces: Chunks::of(value, self.options), long: None }
     }
 
     /// Writes until the value is complete (false) or [`PIECE_BYTES`] are pending (true). After
@@ -187,7 +192,7 @@ impl Writer {
 
     /// Writes a value's type and contents, without a key.
     pub(crate) fn bare_value(&mut self, value: &Value) {
-        self.out.push(kind_of(value));
+        self.out.push(kind_of(value, self.options));
         let rest = self.rest(value);
         rest.pieces.for_each(|piece| self.push(piece));
     }

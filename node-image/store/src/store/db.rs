@@ -7,6 +7,7 @@
 
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
+use super::census::Census;
 use crate::{
     entry::{Entry, NewValue, allocated},
     limits::HashSeed,
@@ -25,8 +26,7 @@ pub(crate) struct SlotTable {
     pub(crate) bytes: usize,
     /// How many entries have a deadline.
     pub(crate) expiring: usize,
-    /// How many entries are hashes with fields that expire.
-    pub(crate) with_fields: usize,
+    pub(crate) census: Census,
     /// Never later than the earliest deadline of an entry or of a field.
     pub(crate) earliest_ms: i64,
 }
@@ -34,7 +34,7 @@ pub(crate) struct SlotTable {
 impl Default for SlotTable {
     fn default() -> Self {
         let table = KeyTable::default();
-        Self { table, bytes: 0, expiring: 0, with_fields: 0, earliest_ms: NEVER }
+        Self { table, bytes: 0, expiring: 0, census: Census::NONE, earliest_ms: NEVER }
     }
 }
 
@@ -52,8 +52,7 @@ pub(crate) struct Db {
     pub(crate) slots: Vec<Option<Box<SlotTable>>>,
     pub(crate) len: usize,
     pub(crate) expiring: usize,
-    /// How many hashes have fields that expire.
-    pub(crate) with_fields: usize,
+    pub(crate) census: Census,
     /// The heap size of the tables, excluding their entries.
     pub(crate) table_bytes: usize,
     /// Which slots have keys, and which have keys that expire; none outside of cluster mode.
@@ -91,7 +90,7 @@ impl Db {
             SlotIndex { occupied: SlotSet::new(), expiring: SlotSet::new(), block_lens: [0; _] };
         let index = (slots > 1).then(|| Box::new(index));
         let slots = (0..slots).map(|_| None).collect();
-        Self { id, slots, len: 0, expiring: 0, with_fields: 0, table_bytes: 0, index }
+        Self { id, slots, len: 0, expiring: 0, census: Census::NONE, table_bytes: 0, index }
     }
 
     /// The heap size of the database when it has no keys.
@@ -182,10 +181,11 @@ impl Db {
             table.earliest_ms = table.earliest_ms.min(deadline_ms);
             self.expiring += 1;
         }
-        if entry.has_expiring_fields() {
-            table.with_fields += 1;
+        let census = Census::of_entry(&entry);
+        if census != Census::NONE {
+            table.census.update(Census::NONE, census);
             table.earliest_ms = table.earliest_ms.min(entry.due_ms());
-            self.with_fields += 1;
+            self.census.update(Census::NONE, census);
         }
         table.table.insert(hash, entry, seed);
         self.table_bytes = self.table_bytes + table.own_bytes() - before;
@@ -209,19 +209,18 @@ impl Db {
         let entry = table.table.at_mut(at)?;
         let before = entry.bytes();
         let had_ms = entry.deadline_ms();
-        let had_fields = entry.has_expiring_fields();
+        let had = Census::of_entry(entry);
         let value = entry.replace(fresh);
         entry.set_deadline_ms(deadline_ms);
         let after = entry.bytes();
-        let has_fields = entry.has_expiring_fields();
-        let due_ms = if has_fields { entry.due_ms() } else { NEVER };
+        let has = Census::of_entry(entry);
+        let due_ms = if has.hashes > 0 { entry.due_ms() } else { NEVER };
         if after != before {
             table.bytes = table.bytes + after - before;
         }
-        if had_fields != has_fields {
-            table.with_fields =
-                table.with_fields + usize::from(has_fields) - usize::from(had_fields);
-            self.with_fields = self.with_fields + usize::from(has_fields) - usize::from(had_fields);
+        if had != has {
+            table.census.update(had, has);
+            self.census.update(had, has);
         }
         self.moved_deadline(slot, hash, had_ms, deadline_ms);
         self.note_field(slot, hash, due_ms);
@@ -241,10 +240,9 @@ impl Db {
             self.expiring -= 1;
             is_news = table.expiring == 0;
         }
-        if entry.has_expiring_fields() {
-            table.with_fields -= 1;
-            self.with_fields -= 1;
-        }
+        let census = Census::of_entry(&entry);
+        table.census.update(census, Census::NONE);
+        self.census.update(census, Census::NONE);
         let mut after = table.own_bytes();
         if table.table.is_empty() {
             *place = None;
@@ -308,7 +306,7 @@ impl Db {
         let table = self.slots.get_mut(slot)?.take()?;
         self.count(slot, -(table.table.len() as isize));
         self.expiring -= table.expiring;
-        self.with_fields -= table.with_fields;
+        self.census.update(table.census, Census::NONE);
         self.table_bytes -= table.own_bytes();
         self.note_slot(slot);
         Some(table)

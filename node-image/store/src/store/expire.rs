@@ -88,7 +88,7 @@ impl Store {
 
     /// How many hashes of a database have fields that expire.
     pub fn with_expiring_fields(&self, db: usize) -> usize {
-        self.dbs.get(db).map_or(0, |db| db.with_fields)
+        self.dbs.get(db).map_or(0, |db| db.census.hashes as usize)
     }
 
     /// Must be called when the expiry of a hash field is set or changed.
@@ -133,7 +133,7 @@ impl Store {
         cursor.segment = 0;
         cursor.slot += 1;
         let db = self.dbs.get(cursor.db);
-        let nothing = |db: &Db| db.expiring == 0 && db.with_fields == 0;
+        let nothing = |db: &Db| db.expiring == 0 && db.census.hashes == 0;
         if db.is_none_or(|db| nothing(db) || cursor.slot >= db.slots.len()) {
             cursor.slot = 0;
             cursor.db += 1;

@@ -5,6 +5,7 @@
 
 use std::ops::{Deref, DerefMut};
 
+use super::census::Census;
 use crate::{
     entry::{Entry, NewValue},
     snapshot::RetainedClone,
@@ -18,29 +19,11 @@ pub struct ValueMut<'a> {
     pub(super) bytes_before: usize,
     pub(super) slot_bytes: &'a mut usize,
     pub(super) entry_bytes: &'a mut usize,
-    pub(super) fields: FieldCount<'a>,
+    pub(super) census_before: Census,
+    /// The counts of the slot and of the database.
+    pub(super) totals: [&'a mut Census; 2],
     /// Clones of the value that snapshots retain.
     pub(super) apart: Vec<RetainedClone<'a>>,
-}
-
-/// The counters of hashes with expiring fields, in the slot's table and in the database.
-#[derive(Debug)]
-pub(super) struct FieldCount<'a> {
-    pub(super) had: bool,
-    pub(super) of_slot: &'a mut usize,
-    pub(super) of_db: &'a mut usize,
-}
-
-impl FieldCount<'_> {
-    fn count_again(&mut self, has: bool) {
-        let (had, has) = (usize::from(self.had), usize::from(has));
-        *self.of_slot = *self.of_slot + has - had;
-        *self.of_db = *self.of_db + has - had;
-    }
-}
-
-pub(super) fn has_expiring_fields(value: &Value) -> bool {
-    matches!(value, Value::Hash(hash) if hash.expiring() > 0)
 }
 
 #[derive(Debug)]
@@ -75,7 +58,8 @@ impl Drop for ValueMut<'_> {
     fn drop(&mut self) {
         let bytes_after = match &mut self.held {
             Held::InPlace(value) => {
-                self.fields.count_again(has_expiring_fields(value));
+                let (before, after) = (self.census_before, Census::of(value));
+                self.totals.iter_mut().for_each(|total| total.update(before, after));
                 value.heap_bytes()
             }
             Held::Copied(value, entry) => {

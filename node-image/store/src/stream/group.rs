@@ -7,14 +7,15 @@
 //! ```
 //!
 //! Every pending entry is recorded twice: in the group's map, with its consumer, and in that
-//! consumer's map. The functions here always update both.
+//! consumer's map. The functions here always update both. An entry that XNACK has released is only
+//! in the group's map (`idle.rs`).
 //!
 //! Groups and consumers are boxed, because a map node has room for eleven values and most streams
 //! have one of each. A pending entry may already have been deleted from the stream.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{id::StreamId, id_map::IdMap};
+use super::{id::StreamId, id_map::IdMap, idle::IdleIndex};
 use crate::heap::{self, Tally};
 
 /// An entry that was delivered to a consumer and not yet acknowledged.
@@ -26,6 +27,23 @@ pub struct Pending {
     pub delivered_ms: i64,
     /// The delivery count.
     pub deliveries: u64,
+}
+
+impl Pending {
+    /// Whether XNACK has released it. It then has neither a consumer nor a delivery time.
+    pub fn is_released(&self) -> bool {
+        self.delivered_ms < 0
+    }
+
+    /// The time since the last delivery. A released entry is idle enough for any claim.
+    pub fn idle_ms(&self, now_ms: i64) -> i64 {
+        if self.is_released() { i64::MAX } else { now_ms - self.delivered_ms }
+    }
+
+    /// The delivery count after another delivery. It stops at the value that XNACK FATAL sets.
+    pub fn next_deliveries(&self) -> u64 {
+        self.deliveries.saturating_add(1).min(i64::MAX as u64)
+    }
 }
 
 /// A consumer in a group.
@@ -64,6 +82,7 @@ pub struct Group {
     pending: IdMap<Pending>,
     consumers: BTreeMap<Arc<[u8]>, Box<Consumer>>,
     consumers_bytes: Tally,
+    idle: IdleIndex,
 }
 
 impl Group {
@@ -78,6 +97,7 @@ impl Group {
             + self.pending.heap_bytes()
             + heap::tree::<Arc<[u8]>, Box<Consumer>>(self.consumers.len())
             + self.consumers_bytes.0
+            + self.idle.heap_bytes()
     }
 
     /// Changes what a consumer has pending, and counts its memory again.
@@ -153,7 +173,8 @@ impl Group {
         let consumer = self.consumers.remove(name)?;
         self.consumers_bytes.0 -= consumer.bytes(name);
         for (id, ()) in consumer.pending.iter() {
-            self.pending.remove(id);
+            let from_ms = self.pending.remove(id).map(|pending| pending.delivered_ms);
+            self.idle.moved(id, from_ms, None);
         }
         Some(consumer.pending.len())
     }
@@ -161,9 +182,11 @@ impl Group {
     /// Assigns an entry to a consumer, replacing any owner. Does nothing for an unknown consumer.
     pub fn assign(&mut self, id: StreamId, name: &[u8], delivered_ms: i64, deliveries: u64) {
         let Some((name, _)) = self.consumers.get_key_value(name) else { return };
-        let consumer = Arc::clone(name);
+        let (consumer, delivered_ms) = (Arc::clone(name), delivered_ms.max(0));
         let pending = Pending { consumer: Arc::clone(&consumer), delivered_ms, deliveries };
-        let before = self.pending.insert(id, pending).map(|before| before.consumer);
+        let before = self.pending.insert(id, pending);
+        self.idle.moved(id, before.as_ref().map(|before| before.delivered_ms), Some(delivered_ms));
+        let before = before.filter(|before| !before.is_released()).map(|before| before.consumer);
         if before.as_ref() == Some(&consumer) {
             return;
         }
@@ -176,8 +199,9 @@ impl Group {
     /// Records a redelivery of a pending entry.
     pub fn deliver_again(&mut self, id: StreamId, now_ms: i64) {
         if let Some(pending) = self.pending.get_mut(id) {
+            self.idle.moved(id, Some(pending.delivered_ms), Some(now_ms));
             pending.delivered_ms = now_ms;
-            pending.deliveries = pending.deliveries.wrapping_add(1);
+            pending.deliveries = pending.next_deliveries();
         }
     }
 
@@ -185,7 +209,38 @@ impl Group {
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(id) else { return false };
         self.change_pending_of(&pending.consumer, |ids| _ = ids.remove(id));
+        self.idle.moved(id, Some(pending.delivered_ms), None);
         true
+    }
+
+    /// Makes an entry pending without a consumer, so that any consumer can claim it at once.
+    pub fn release(&mut self, id: StreamId, deliveries: u64) {
+        self.acknowledge(id);
+        self.idle.build(&self.pending);
+        let delivered_ms = self.idle.next_release();
+        self.pending.insert(id, Pending { consumer: Arc::default(), delivered_ms, deliveries });
+        self.idle.moved(id, None, Some(delivered_ms));
+    }
+
+    /// The number of released entries.
+    pub fn released_len(&self) -> usize {
+        self.idle.released()
+    }
+
+    /// The released entries, in the order of their release.
+    pub fn released(&self) -> impl Iterator<Item = StreamId> {
+        self.idle.until(-1).map(|(_, id)| *id)
+    }
+
+    /// The released entries, and then those last delivered up to this time, oldest first.
+    pub fn idle_since(&mut self, at_ms: i64) -> impl Iterator<Item = StreamId> {
+        self.idle.build(&self.pending);
+        self.idle.until(at_ms.max(-1)).map(|(_, id)| *id)
+    }
+
+    /// False if [`Group::idle_since`] would find nothing.
+    pub fn may_have_idle_since(&self, at_ms: i64) -> bool {
+        !self.idle.is_built() || self.idle.until(at_ms.max(-1)).next().is_some()
     }
 }
 
@@ -194,6 +249,8 @@ impl Group {
 pub struct Groups {
     groups: BTreeMap<Box<[u8]>, Box<Group>>,
     bytes: Tally,
+    /// Released entries in all groups.
+    pub(super) released: usize,
 }
 
 impl Groups {
@@ -222,6 +279,7 @@ impl Groups {
             return false;
         }
         self.bytes.0 += group.bytes(name);
+        self.released += group.released_len();
         self.groups.insert(name.into(), Box::new(group));
         true
     }
@@ -231,6 +289,7 @@ impl Groups {
         match self.groups.remove(name) {
             Some(group) => {
                 self.bytes.0 -= group.bytes(name);
+                self.released -= group.released_len();
                 true
             }
             None => false,
@@ -246,9 +305,26 @@ impl Groups {
     pub fn change<R>(&mut self, name: &[u8], change: impl FnOnce(&mut Group) -> R) -> Option<R> {
         let group = self.groups.get_mut(name)?;
         let before = group.bytes(name);
+        self.released -= group.released_len();
         let result = change(group);
+        self.released += group.released_len();
         self.bytes.resize(before, group.bytes(name));
         Some(result)
+    }
+
+    /// Whether some group has not read this entry yet, or has not acknowledged it.
+    pub fn need(&self, id: StreamId) -> bool {
+        self.groups.values().any(|group| group.last_id < id || group.pending.get(id).is_some())
+    }
+
+    /// Acknowledges an entry in all groups. Returns the names of those in which it was pending.
+    pub fn acknowledge(&mut self, id: StreamId) -> Vec<Box<[u8]>> {
+        let holders = self.iter().filter(|(_, group)| group.pending.get(id).is_some());
+        let names: Vec<Box<[u8]>> = holders.map(|(name, _)| name.into()).collect();
+        for name in &names {
+            self.change(name, |group| group.acknowledge(id));
+        }
+        names
     }
 
     /// All of them by name.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_store::number::parse_i64;
 use holdfast_store::stream::StreamId;
 
 use crate::engine::clients::Blocked;
@@ -17,8 +18,8 @@ pub(crate) enum Demand {
     SortedSet,
     /// XREAD. These waiters do not compete, and are ordered by the id that they read after.
     Stream,
-    /// XREADGROUP, by the name of the group.
-    Group(Arc<[u8]>),
+    /// XREADGROUP, by the name of the group and the idle time of CLAIM.
+    Group(Arc<[u8]>, Option<i64>),
 }
 
 impl Demand {
@@ -26,24 +27,27 @@ impl Demand {
     pub(super) fn of(blocked: &Blocked) -> Self {
         match blocked.command.group {
             Group::SortedSet => Self::SortedSet,
-            Group::Stream => group_name(&blocked.args).map_or(Self::Stream, Self::Group),
+            Group::Stream => of_stream(&blocked.args),
             _ => Self::List,
         }
     }
 }
 
-/// The GROUP option of a request that its command has accepted; the last one counts.
-fn group_name(args: &[Vec<u8>]) -> Option<Arc<[u8]>> {
-    let (mut at, mut name) = (1, None);
+/// The lane of a request that its command has accepted. The last of repeated options counts.
+fn of_stream(args: &[Vec<u8>]) -> Demand {
+    let (mut at, mut name, mut claim_ms) = (1, None, None);
     while let Some(option) = args.get(at).filter(|word| !word.eq_ignore_ascii_case(b"streams")) {
         if option.eq_ignore_ascii_case(b"group") {
             name = args.get(at + 1);
             at += 3;
+        } else if option.eq_ignore_ascii_case(b"claim") {
+            claim_ms = args.get(at + 1).and_then(|idle| parse_i64(idle));
+            at += 2;
         } else {
             at += if option.eq_ignore_ascii_case(b"noack") { 1 } else { 2 };
         }
     }
-    name.map(|name| Arc::from(name.as_slice()))
+    name.map_or(Demand::Stream, |name| Demand::Group(name.as_slice().into(), claim_ms))
 }
 
 /// The id after which a blocked XREAD reads its key number `index`. The request ends with one id

@@ -1,0 +1,109 @@
+//! BITOP. The result is as long as the longest source, and shorter ones count as padded with zeros.
+
+use holdfast_store::StringValue;
+use holdfast_store::bits::{self, BitOp};
+
+use crate::commands::{CommandError, Ctx};
+use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
+
+/// Starts with the first source, and combines each further one into it.
+fn fold(
+    ctx: &mut Ctx<'_>,
+    sources: &[&[u8]],
+    mut combine: impl FnMut(&mut Vec<u8>, &[u8]),
+) -> Result<Vec<u8>, CommandError> {
+    let mut result = None;
+    for key in sources {
+        let mut keys = ctx.keys();
+        let text = keys.string(key)?.map(StringValue::text);
+        let bytes = text.as_deref().unwrap_or_default();
+        match &mut result {
+            Some(result) => combine(result, bytes),
+            None => result = Some(bytes.to_vec()),
+        }
+    }
+    Ok(result.unwrap_or_default())
+}
+
+fn combine(ctx: &mut Ctx<'_>, sources: &[&[u8]], op: BitOp) -> Result<Vec<u8>, CommandError> {
+    fold(ctx, sources, |result, bytes| bits::combine_into(op, result, bytes))
+}
+
+/// The bits of `kept` that `removed` lacks.
+fn without(mut kept: Vec<u8>, removed: &[u8]) -> Vec<u8> {
+    bits::combine_into(BitOp::Or, &mut kept, removed);
+    bits::combine_into(BitOp::Xor, &mut kept, removed);
+    kept
+}
+
+/// The bits that exactly one source has.
+fn exactly_one(ctx: &mut Ctx<'_>, sources: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
+    let mut repeated = Vec::new();
+    let any = fold(ctx, sources, |any, bytes| {
+        repeated.resize(any.len(), 0);
+        repeated
+            .iter_mut()
+            .zip(&*any)
+            .zip(bytes)
+            .for_each(|((twice, any), new)| *twice |= any & new);
+        bits::combine_into(BitOp::Or, any, bytes);
+    })?;
+    Ok(without(any, &repeated))
+}
+
+/// DIFF, DIFF1 and ANDOR relate the first source to the union of the others.
+fn relate(ctx: &mut Ctx<'_>, name: &str, sources: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
+    if sources.len() < 2 {
+        return Err(CommandError::text(format!(
+            "ERR BITOP {name} must be called with at least two source keys."
+        )));
+    }
+    let mut first = combine(ctx, &sources[..1], BitOp::Or)?;
+    let others = combine(ctx, &sources[1..], BitOp::Or)?;
+    Ok(match name {
+        "DIFF" => without(first, &others),
+        "DIFF1" => without(others, &first),
+        _ => {
+            bits::combine_into(BitOp::And, &mut first, &others);
+            first
+        }
+    })
+}
+
+/// `BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE target key...`
+pub(super) fn bitop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    let (target, sources) = (args[2], &args[3..]);
+    let name = String::from_utf8_lossy(args[1]).to_ascii_uppercase();
+    let result = match name.as_str() {
+        "AND" => combine(ctx, sources, BitOp::And)?,
+        "OR" => combine(ctx, sources, BitOp::Or)?,
+        "XOR" => combine(ctx, sources, BitOp::Xor)?,
+        "NOT" if sources.len() == 1 => {
+            let mut result = combine(ctx, sources, BitOp::Or)?;
+            bits::invert(&mut result);
+            result
+        }
+        "NOT" => {
+            return Err(CommandError::new(
+                "ERR BITOP NOT must be called with a single source key.",
+            ));
+        }
+        "ONE" => exactly_one(ctx, sources)?,
+        "DIFF" | "DIFF1" | "ANDOR" => relate(ctx, &name, sources)?,
+        _ => return Err(CommandError::SYNTAX),
+    };
+    if !matches!(name.as_str(), "AND" | "OR" | "XOR" | "NOT") {
+        ctx.effect_needs(Feature::Redis8);
+    }
+    let len = result.len();
+    if len > 0 {
+        ctx.keys().set(target, StringValue::raw(result), None);
+        ctx.changed_by(EventClass::String, "set", target);
+    } else if ctx.keys().remove(target) {
+        ctx.changed_by(EventClass::Generic, "del", target);
+    }
+    ctx.reply.integer(len as i64);
+    DONE
+}

@@ -1,0 +1,210 @@
+//! Rejects replicas that lack a feature which the data or the stream uses.
+//!
+//! They would refuse the snapshot or skip the commands, and so lose writes unnoticed.
+//!
+//! ```text
+//!   online ── first use ──> disconnected ── reconnects ──> an error with the reason
+//!                                 └── no data needs the feature ──> full sync
+//! ```
+
+use super::feed::{Replica, Stage, name, push};
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::context::Ctx;
+use crate::engine::persistence;
+
+/// The `REPLCONF capa` of a replica that has [`Feature::Redis8`].
+pub(crate) const REDIS_8_CAPABILITY: &str = "holdfast-rdb-14";
+
+/// Something that Redis 7.0 lacks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Feature {
+    /// Expiring hash fields.
+    FieldExpiry,
+    /// RDB versions 12 to 14, and the commands and options of Redis 8.8.
+    Redis8,
+}
+
+impl Feature {
+    const ALL: [Self; 2] = [Self::FieldExpiry, Self::Redis8];
+
+    fn is_in_data(self, core: &Core) -> bool {
+        let store = &core.store;
+        match self {
+            Self::FieldExpiry => store.has_expiring_fields(),
+            Self::Redis8 => {
+                store.has_extended_streams()
+                    || store.limits().redis_dialect && store.has_expiring_fields()
+            }
+        }
+    }
+
+    /// A client that only stores the snapshot does not parse it.
+    fn suits(self, replica: &Replica) -> bool {
+        replica.snapshot_only
+            || match self {
+                Self::FieldExpiry => replica.holds_fields,
+                Self::Redis8 => replica.knows_redis_8,
+            }
+    }
+
+    fn requirement(self) -> &'static str {
+        match self {
+            Self::FieldExpiry => {
+                "the data has hashes with field expiry, which require a replica of Holdfast or Valkey 9"
+            }
+            Self::Redis8 => {
+                "commands or formats of Redis 8 are in use, which require a replica of Holdfast after 0.1.0"
+            }
+        }
+    }
+
+    fn lacking(self, core: &Core, is_meant: impl Fn(Stage) -> bool) -> Vec<ClientId> {
+        let all = core.replication.feed.replicas.iter();
+        all.filter(|one| !self.suits(one) && is_meant(one.stage)).map(|one| one.client).collect()
+    }
+}
+
+/// Where the stream uses a feature.
+#[derive(Debug, Default)]
+pub(super) struct Use {
+    /// It may have been used since the last turn ended.
+    is_recent: bool,
+    /// It is not used after this offset, unless the data needs it now.
+    until: u64,
+}
+
+impl Ctx<'_> {
+    /// Records that this command's effects need a feature.
+    pub(crate) fn effect_needs(&mut self, feature: Feature) {
+        self.core.replication.feed.uses[feature as usize].is_recent = true;
+    }
+
+    /// Records that this request has syntax of Redis 8, although its effects have not. A replayed
+    /// request reaches this node's own replicas unchanged.
+    pub(crate) fn request_needs_redis_8(&mut self) {
+        if self.is_replay() {
+            self.effect_needs(Feature::Redis8);
+        }
+    }
+}
+
+/// True if the replica understands the whole stream after `offset`.
+pub(super) fn understands(core: &mut Core, client: ClientId, offset: u64) -> bool {
+    Feature::ALL.into_iter().all(|feature| {
+        let used = &core.replication.feed.uses[feature as usize];
+        let is_unused = offset >= used.until && !used.is_recent && !feature.is_in_data(core);
+        is_unused || feature.suits(core.replication.feed.of(client, core.now_ms))
+    })
+}
+
+/// Disconnects incompatible replicas at the end of a turn, before the stream is sent.
+pub(super) fn on_turn(core: &mut Core) {
+    for feature in Feature::ALL {
+        let (is_in_data, is_loading) =
+            (feature.is_in_data(core), persistence::boot::is_loading(core));
+        let used = &mut core.replication.feed.uses[feature as usize];
+        used.is_recent |= is_in_data;
+        // The log offset is known only once loading ends.
+        if !used.is_recent || is_loading {
+            continue;
+        }
+        // A turn that begins with such data may change it before it removes it.
+        *used = Use { is_recent: is_in_data, until: core.log.end() };
+        for client in
+            feature.lacking(core, |stage| !matches!(stage, Stage::Greeting | Stage::Waiting))
+        {
+            tracing::warn!(
+                "Disconnecting replica {}: {}",
+                name(core, client),
+                feature.requirement()
+            );
+            if let Some(replica) = core.replication.feed.get_mut(client) {
+                replica.stage = Stage::Greeting;
+            }
+            core.close(client);
+        }
+    }
+}
+
+/// Sends an error to incompatible replicas before their snapshot is made. They would reject it on
+/// every attempt.
+pub(super) fn refuse_waiting(core: &mut Core) {
+    for feature in Feature::ALL {
+        for client in
+            feature.lacking(core, |stage| stage == Stage::Waiting && feature.is_in_data(core))
+        {
+            let why = feature.requirement();
+            tracing::warn!("Cannot synchronize replica {}: {why}", name(core, client));
+            push(core, client, format!("-ERR {why}\r\n").into_bytes());
+            core.replication.feed.replicas.retain(|replica| replica.client != client);
+            core.close_after_reply(client);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use super::*;
+    use crate::engine::core::tests::{connect, core, say};
+    use crate::engine::replication;
+
+    /// Connects a replica that announces `version`. Returns it and the socket for its replies.
+    fn follow(core: &mut Core, version: &str, offset: u64) -> (ClientId, TcpStream) {
+        let (id, other) = connect(core);
+        say(core, id, &["REPLCONF", "version", version]);
+        let stream = core.replication.stream_id().to_string();
+        say(core, id, &["PSYNC", &stream, &(offset + 1).to_string()]);
+        (id, other)
+    }
+
+    /// A stock replica that is online when the first field gets an expiry knows neither HPEXPIREAT
+    /// nor HSETEX, which carries HINCRBY. It would acknowledge everything but miss the increments.
+    #[test]
+    fn a_replica_that_would_miss_writes_is_cut_off() {
+        for (version, stays) in [("8.1.0", false), ("9.1.0", true)] {
+            let mut core = core();
+            let (client, _other) = connect(&mut core);
+            let start = core.log.end();
+            let (replica, _its) = follow(&mut core, version, start);
+            say(&mut core, client, &["HSETEX", "h", "KEEPTTL", "FIELDS", "1", "f", "1"]);
+            replication::on_turn(&mut core);
+            assert_eq!(core.replication.feed.count_online(), 1, "nothing expires yet");
+            say(&mut core, client, &["HEXPIRE", "h", "100", "FIELDS", "1", "f"]);
+            say(&mut core, client, &["HPERSIST", "h", "FIELDS", "1", "f"]);
+            replication::on_turn(&mut core);
+            assert_eq!(core.replication.feed.count_online(), usize::from(stays), "{version}");
+            assert_eq!(core.clients.get(replica).unwrap().close_now, !stays);
+            // It must not resume from its old offset.
+            let (again, _its) = follow(&mut core, version, start);
+            let stage = core.replication.feed.of(again, 0).stage;
+            assert_eq!(stage == Stage::Online, stays, "{version}");
+        }
+    }
+
+    #[test]
+    fn an_older_replica_is_cut_off_only_by_effects_that_have_no_older_form() {
+        for (request, stays) in [
+            ("DELEX k IFNE x", true),
+            ("INCREX n EX 9", true),
+            ("XDELEX s DELREF IDS 1 1", true),
+            ("XTRIM s MAXLEN 0 KEEPREF", true),
+            ("XTRIM s MAXLEN 0 DELREF", false),
+            ("XADD s IDMP p m * f v", false),
+            ("XNACK s g FAIL IDS 1 1 FORCE", false),
+            ("BITOP ONE d k", false),
+            ("ZUNIONSTORE k 1 z AGGREGATE COUNT", false),
+        ] {
+            let mut core = core();
+            let (client, _other) = connect(&mut core);
+            let _replica = follow(&mut core, "9.1.0", 0);
+            for line in ["SET k v", "XADD s 1 f v", "XGROUP CREATE s g 0", request] {
+                say(&mut core, client, &line.split(' ').collect::<Vec<_>>());
+            }
+            replication::on_turn(&mut core);
+            assert_eq!(core.replication.feed.count_online(), usize::from(stays), "{request}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! A group's pending entries in the order of their idle time, for XREADGROUP CLAIM and XNACK.
+//!
+//! The index is built when a group first needs it, so other groups pay nothing for it.
+//!
+//! An entry that XNACK has *released* has no consumer. Its delivery time is a sequence number
+//! counted from `i64::MIN`. So released entries come first, in the order of their release.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{IdMap, Pending, StreamId};
+use crate::heap;
+
+/// The index. It is derived data, so any two are equal.
+#[derive(Clone, Debug, Default)]
+pub(super) struct IdleIndex {
+    entries: Option<Arc<BTreeSet<(i64, StreamId)>>>,
+    released: usize,
+}
+
+impl IdleIndex {
+    pub(super) fn build(&mut self, pending: &IdMap<Pending>) {
+        let all = || pending.iter().map(|(id, pending)| (pending.delivered_ms, id)).collect();
+        self.entries.get_or_insert_with(|| Arc::new(all()));
+    }
+
+    pub(super) fn is_built(&self) -> bool {
+        self.entries.is_some()
+    }
+
+    /// Records a change of an entry's delivery time. `None` means that it is not pending.
+    pub(super) fn moved(&mut self, id: StreamId, from_ms: Option<i64>, to_ms: Option<i64>) {
+        let Some(entries) = self.entries.as_mut().map(Arc::make_mut) else { return };
+        if let Some(from_ms) = from_ms {
+            self.released -= usize::from(entries.remove(&(from_ms, id)) && from_ms < 0);
+        }
+        if let Some(to_ms) = to_ms {
+            self.released += usize::from(entries.insert((to_ms, id)) && to_ms < 0);
+        }
+    }
+
+    /// The entries delivered up to this time, oldest first.
+    pub(super) fn until(&self, at_ms: i64) -> impl DoubleEndedIterator<Item = &(i64, StreamId)> {
+        self.entries.iter().flat_map(move |entries| entries.range(..=(at_ms, StreamId::MAX)))
+    }
+
+    /// The delivery time for the next released entry.
+    pub(super) fn next_release(&self) -> i64 {
+        self.until(-1).next_back().map_or(i64::MIN, |(last, _)| last + 1)
+    }
+
+    pub(super) fn released(&self) -> usize {
+        self.released
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.entries.as_ref().map_or(0, |entries| heap::tree::<i64, StreamId>(entries.len()))
+    }
+}
+
+impl PartialEq for IdleIndex {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for IdleIndex {}
