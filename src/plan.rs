@@ -44,6 +44,7 @@ pub(crate) mod tls;
 pub(crate) mod topology;
 mod volumes;
 mod waiting;
+mod zone;
 
 pub use metadata::MetadataPatch;
 pub use set_patch::{EditCause, SetChange, SetPatch};
@@ -143,6 +144,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     switchover::requested_switchover(&context, &mut plan);
     spread::spread(&context, &mut plan);
     external::announce_addresses(&context, &mut plan);
+    zone::announce_zones(&context, &mut plan);
     presence::nudge_slow_starts(&context, &mut plan);
     mounts::refresh(&context, &mut plan);
     presence::label_roles(&context, &mut plan);

@@ -29,6 +29,7 @@ pub mod command;
 pub mod commandlog;
 pub mod config;
 pub mod connection;
+mod cursor;
 pub mod debug;
 pub mod digest;
 pub mod expire;

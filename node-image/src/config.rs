@@ -12,6 +12,7 @@ pub(crate) mod cpu_affinity;
 #[deny(clippy::indexing_slicing)]
 pub mod file;
 pub mod logging;
+pub(crate) mod notices;
 pub mod open_files;
 pub mod renamed;
 pub mod secrets;
@@ -56,6 +57,8 @@ pub struct Config {
     pub path: Option<PathBuf>,
     /// The secret from which the peer password is derived (`engine/acl/mounted.rs`).
     pub peer_secret: Option<String>,
+    /// What to log at startup about the lines that were read.
+    pub(crate) notices: notices::Notices,
 }
 
 impl Default for Config {
@@ -68,6 +71,7 @@ impl Default for Config {
             renamed: Renamed::default(),
             path: None,
             peer_secret: None,
+            notices: notices::Notices::default(),
         };
         config.read_output_limits();
         config

@@ -259,8 +259,11 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             vec![command(on, &["CLUSTER", "MEET", &other.ip, &port, &bus_port])]
         }
         Step::Forget { on, node_id } | Step::GiveUp { on, node_id, .. } => {
-            let id = node_id.to_string();
-            vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
+            vec![command_or(
+                on,
+                &["CLUSTER", "FORGET", &node_id.to_string()],
+                &["ERR Unknown node"],
+            )]
         }
         Step::Abandon { on, node_id } => {
             let id = node_id.to_string();
@@ -289,6 +292,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             let (id, epoch) = (node_id.to_string(), config_epoch.to_string());
             on.iter().map(|at| command(at, &["HOLDFAST", "DEAD", &id, boot_id, &epoch])).collect()
         }
+        Step::SetZone { on, zone } => vec![command(on, &["HOLDFAST", "ZONE", zone])],
         Step::TellExternal { on, address } => vec![external(on, address)],
         Step::MigrateSlots { source, target, slots } => {
             let target = ["NODE".to_owned(), target.to_string()];

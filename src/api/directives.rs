@@ -5,7 +5,8 @@
 //! a guarantee.
 //!
 //! All pods share one configuration file, and a node does not start with a directive that it does
-//! not know. Pods may run the oldest release, so every newer directive must be listed as owned.
+//! not know. Pods may run the oldest release, so every newer directive must be listed as owned
+//! or as [`NEWER`].
 
 use std::collections::BTreeMap;
 
@@ -79,12 +80,24 @@ const OWNED: &[(&str, &[Name])] = {
             N::ReplicaReadOnly, N::ReplicaIgnoreMaxmemory,
         ]),
         ("a pod must be able to start after a crash", &[N::AofLoadTruncated]),
+        ("the operator sets it to the zone of each pod", &[N::AvailabilityZone]),
+        ("the nodes of a cluster share a seed already", &[N::HashSeed]),
         ("set spec.databases instead", &[N::Databases]),
         ("set spec.mode instead", &[N::HoldfastMode, N::ReadPort, N::TlsReadPort]),
         ("set spec.arbiters instead", &[N::HoldfastArbiter]),
         ("it stalls the node, and exists only for tests", &[N::RdbKeySaveDelay, N::KeyLoadDelay]),
     ]
 };
+
+/// Directives that `spec.config` takes although nodes of 0.1.0 lack them. They are written in a
+/// form that those nodes skip, and all of them can change at run time.
+pub const NEWER: [&str; 5] = [
+    "hide-user-data-from-log",
+    "holdfast-lua-memory-limit",
+    "holdfast-rdb-dialect",
+    "stream-idmp-duration",
+    "stream-idmp-maxsize",
+];
 
 /// Lines of a configuration file that are not in the table.
 const OTHER_LINES: [(&str, &str); 3] = [

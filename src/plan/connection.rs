@@ -23,6 +23,7 @@ pub(super) fn apply(context: &Context<'_>, plan: &mut Plan) {
     let is_due = live.is_none_or(|fact| {
         let is_intact = is_within(entries, &fact.live["stringData"]);
         (fact.applied_hash != desired.object.hash || !is_intact)
+            && !context.topology.members.is_empty()
             && context.topology.members.values().all(|member| accepts(member.state))
     });
     if is_due {

@@ -348,6 +348,13 @@ pub enum Step {
         /// The evidence, as a sentence for an event.
         evidence: String,
     },
+    /// `HOLDFAST ZONE`: the zone that the node reports to clients.
+    SetZone {
+        /// The node that gets the command.
+        on: Address,
+        /// The zone of its Kubernetes node.
+        zone: String,
+    },
     /// `HOLDFAST EXTERNAL`: where clients from outside reach the node.
     TellExternal {
         /// The node that gets the command.

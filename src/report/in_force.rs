@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_wire::state::CertificateState;
 
 use super::conditions::Facts;
+use crate::api::directives::NEWER;
 use crate::api::{CertificateStatus, ConfigStatus, User, UserStatus};
 use crate::facts::CertificateFact;
 use crate::resources::users_text;
@@ -32,7 +33,13 @@ impl Facts<'_, '_> {
     pub(super) fn config(&self) -> Option<ConfigStatus> {
         let faults = self.topology.members.values().map(|member| &member.state.config_fault);
         let faults: BTreeSet<&String> = faults.filter(|fault| !fault.is_empty()).collect();
-        config_status(self.pending_restart(), faults.into_iter().cloned())
+        let has_old_node = self.topology.members.values().any(|member| member.state.zone.is_none());
+        let skipped = NEWER
+            .iter()
+            .filter(|name| has_old_node && self.cluster.config.live.contains_key(**name));
+        let skipped =
+            skipped.map(|name| format!("{name}: needs a newer node version; update the image"));
+        config_status(self.pending_restart(), faults.into_iter().cloned().chain(skipped))
     }
 
     /// The options that wait for a restart of at least one pod.

@@ -15,6 +15,7 @@ use super::{
     ADMIN_PORT, BUS_PORT, CLIENT_PORT, CONTROL_PORT, Kind, Object, READ_PORT, TLS_PORT,
     TLS_READ_PORT, common_labels, metadata,
 };
+use crate::api::directives::NEWER;
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
 use crate::validate::ValidatedCluster;
 
@@ -127,7 +128,9 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         }
     }
     for (name, value) in &cluster.config.live {
-        line(name, &quoted(value));
+        let prefix =
+            if NEWER.contains(&name.as_str()) { holdfast_directives::IF_KNOWN } else { "" };
+        line(&format!("{prefix}{name}"), &quoted(value));
     }
     text
 }

@@ -42,6 +42,10 @@ pub(super) fn check(config: &BTreeMap<String, Amount>, faults: &mut Faults) -> E
             faults.add(path, format!("is not allowed: {why}"));
             continue;
         }
+        if let Some(foreign) = holdfast_directives::foreign::find(name) {
+            faults.add(path, format!("has no effect, so remove it: {}", foreign.why));
+            continue;
+        }
         let Some(directive) = table::find(name) else {
             faults.add(path, "is not a directive; `kubectl explain rdc.spec.config` lists them");
             continue;

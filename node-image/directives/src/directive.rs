@@ -36,8 +36,49 @@ impl Directive {
         )
     }
 
+    /// Why it has no effect, if it has none.
+    pub fn why_ignored(&self) -> Option<&'static str> {
+        self.doc.strip_prefix("Ignored: ").map(|why| why.trim_end_matches('.'))
+    }
+
     /// True when it must not be logged.
     pub fn is_secret(&self) -> bool {
-        matches!(self.id, Name::Requirepass | Name::Masterauth | Name::Masteruser)
+        matches!(
+            self.id,
+            Name::Requirepass
+                | Name::Masterauth
+                | Name::Masteruser
+                | Name::TlsKeyFilePass
+                | Name::TlsClientKeyFilePass
+                | Name::HashSeed
+        )
     }
 }
+
+// A macro, since a function cannot make an enumeration and a table from one list, and two lists
+// would have to be kept in the same order by hand.
+macro_rules! directives {
+    ($($id:ident $name:literal $alias:literal $kind:expr, $default:literal, $when:expr,
+       $doc:literal;)*) => {
+        /// Names of directives, in the order of the table.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Name {
+            $(#[doc = $doc] $id,)*
+        }
+
+        /// Every directive.
+        pub static TABLE: &[Directive] = &[
+            $(Directive {
+                id: Name::$id,
+                name: $name,
+                alias: $alias,
+                kind: $kind,
+                default: $default,
+                when: $when,
+                doc: $doc,
+            },)*
+        ];
+    };
+}
+
+pub(crate) use directives;

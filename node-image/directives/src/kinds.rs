@@ -260,6 +260,16 @@ pub(super) fn file_name(words: &[&str], _: &str) -> Result<String, String> {
     Ok((*name).to_owned())
 }
 
+/// Text that can be the value of an INFO field.
+pub(super) fn one_line(words: &[&str], _: &str) -> Result<String, String> {
+    let text = words.join(" ");
+    if text.contains(char::is_control) {
+        Err("must not contain control characters".into())
+    } else {
+        Ok(text)
+    }
+}
+
 /// `bind`: up to 16 addresses.
 pub(super) fn addresses(words: &[&str], _: &str) -> Result<String, String> {
     let words: Vec<&str> = words.iter().flat_map(|word| word.split_whitespace()).collect();

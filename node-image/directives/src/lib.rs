@@ -4,12 +4,17 @@
 //! the operator cannot accept a value that the node would refuse.
 
 mod directive;
+pub mod foreign;
 #[deny(clippy::indexing_slicing)]
 pub mod kinds;
 pub mod table;
 
 pub use kinds::Kind;
 pub use table::{Directive, Name, TABLE};
+
+/// Starts a line whose directive is skipped by nodes that do not know it. For nodes of 0.1.0, the
+/// line is a comment.
+pub const IF_KNOWN: &str = "#holdfast-if-known ";
 
 /// When a change of a directive takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,39 +5,14 @@
 //! directive without effect here is accepted only if ignoring it breaks no guarantee. Its
 //! description starts with "Ignored".
 //!
-//! List a new directive as owned in the operator's `api/directives.rs`: older nodes do not know it.
+//! List a new directive in the operator's `api/directives.rs`: older nodes do not know it.
 
 use super::Kind as K;
 use super::When::{Asked, Live, Protected, Start};
+use super::directive::directives;
 use super::kinds::{self, Kind};
 
 pub use super::directive::Directive;
-
-// A macro, since a function cannot make an enumeration and a table from one list, and two lists
-// would have to be kept in the same order by hand.
-macro_rules! directives {
-    ($($id:ident $name:literal $alias:literal $kind:expr, $default:literal, $when:expr,
-       $doc:literal;)*) => {
-        /// Names of directives, in the order of the table.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Name {
-            $(#[doc = $doc] $id,)*
-        }
-
-        /// Every directive.
-        pub static TABLE: &[Directive] = &[
-            $(Directive {
-                id: Name::$id,
-                name: $name,
-                alias: $alias,
-                kind: $kind,
-                default: $default,
-                when: $when,
-                doc: $doc,
-            },)*
-        ];
-    };
-}
 
 /// A directive by its name or alias, in any case.
 pub fn find(name: &str) -> Option<&'static Directive> {
@@ -116,7 +91,7 @@ directives! {
     HoldfastPodUid "holdfast-pod-uid" "" K::Text, "", Start, "UID of the node's pod.";
     ClusterAllowForeignNodes "cluster-allow-foreign-nodes" "" K::YesNo, "no", Live,
         "Allow nodes without a cluster id, such as Redis and Valkey servers, to join.";
-    LogFormat "log-format" "" K::Word(&["redis", "json"]), "redis", Start, "Format of log lines.";
+    LogFormat "log-format" "" K::Word(&["redis|legacy", "json"]), "redis", Start, "Format of log lines.";
     // TLS.
     TlsPort "tls-port" "" PORT, "0", Asked, "Client port with TLS; 0 disables it.";
     ExternalPort "external-port" "" PORT, "0", Live,
@@ -166,7 +141,7 @@ directives! {
         "Seconds for which a TLS session is cached.";
     // The process.
     Daemonize "daemonize" "" K::YesNo, "no", Start,
-        "Must be `no`: the node runs in the foreground.";
+        "Ignored: the node always runs in the foreground.";
     Supervised "supervised" "" K::Word(&["no", "auto", "upstart", "systemd"]), "no", Start,
         "Supervisor to notify of readiness. `systemd` sends `READY=1`, `auto` detects systemd, and `upstart` only logs a warning.";
     Pidfile "pidfile" "" K::Text, "", Start, "File to write the process ID to.";
@@ -174,6 +149,8 @@ directives! {
     Loglevel "loglevel" "" K::Word(&["debug", "verbose", "notice", "warning", "nothing"]),
         "notice", Live, "Log verbosity.";
     Logfile "logfile" "" K::Text, "", Start, "Log file; empty means standard output.";
+    HideUserDataFromLog "hide-user-data-from-log" "" K::YesNo, "no", Live,
+        "Replace key names, command arguments and other quoted text in log lines with `*redacted*`.";
     SyslogEnabled "syslog-enabled" "" K::YesNo, "no", Start,
         "Must be `no`: syslog is not supported.";
     SyslogIdent "syslog-ident" "" K::Text, "redis", Start, "Ignored: syslog is not supported.";
@@ -198,7 +175,7 @@ directives! {
     DisableThp "disable-thp" "" K::YesNo, "yes", Start,
         "Disable transparent huge pages, which cause latency spikes when first touched.";
     IoThreads "io-threads" "" K::Number { min: 1, max: 128 }, "1", Start,
-        "Ignored, with a warning above 1: one thread handles all commands and their I/O.";
+        "Ignored: one thread handles all commands and their I/O; add shards to use more CPUs.";
     IoThreadsDoReads "io-threads-do-reads" "" K::YesNo, "no", Start, "Ignored: see `io-threads`.";
     ServerCpulist "server_cpulist" "server-cpulist" K::Checked(kinds::processors), "", Start,
         "CPUs for the command thread, such as `0-7:2,9`; empty means any.";
@@ -220,6 +197,10 @@ directives! {
         "SHUTDOWN options to use on SIGTERM.";
     ShutdownOnSigint "shutdown-on-sigint" "" K::Checked(kinds::shutdown_options), "default", Live,
         "SHUTDOWN options to use on SIGINT.";
+    AvailabilityZone "availability-zone" "" K::Checked(kinds::one_line), "", Live,
+        "Zone that INFO and HELLO report, so that clients can read from a replica in their own zone.";
+    HashSeed "hash-seed" "" K::Text, "", Start,
+        "Secret text that fixes the order of SCAN, so that nodes can continue each other's cursors. Empty uses `holdfast-cluster-id`, or else a random order.";
     Databases "databases" "" K::Number { min: 1, max: I32 }, "16", Start, "Number of databases.";
     EnableProtectedConfigs "enable-protected-configs" "" K::Word(&["no", "yes", "local"]), "no",
         Start, "Which connections may change protected directives with CONFIG SET.";
@@ -265,7 +246,7 @@ directives! {
     LazyfreeLazyExpire "lazyfree-lazy-expire" "" K::YesNo, "no", Live,
         "Propagate expirations as UNLINK instead of DEL. Large values are always freed lazily.";
     LazyfreeLazyServerDel "lazyfree-lazy-server-del" "" K::YesNo, "no", Live,
-        "Ignored: large values are always freed lazily.";
+        "Propagate the deletions of RESTORE and SPOP as UNLINK instead of DEL. Large values are always freed lazily.";
     LazyfreeLazyUserDel "lazyfree-lazy-user-del" "" K::YesNo, "no", Live,
         "Ignored: large values are always freed lazily.";
     LazyfreeLazyUserFlush "lazyfree-lazy-user-flush" "" K::YesNo, "no", Live,
@@ -493,6 +474,8 @@ directives! {
     HoldfastScriptInstructionsMax "holdfast-script-instructions-max" ""
         K::Number { min: 0, max: I64 }, "0", Live,
         "Number of Lua instructions after which a script fails; 0 means no limit.";
-    LuaEnableDeprecatedApi "lua-enable-deprecated-api" "" K::YesNo, "no", Start,
+    HoldfastLuaMemoryLimit "holdfast-lua-memory-limit" "" K::Bytes { min: 16 << 20, max: I64 }, "256mb", Live,
+        "Memory that Lua may use for scripts, and again for functions.";
+    LuaEnableDeprecatedApi "lua-enable-deprecated-api" "lua-enable-insecure-api" K::YesNo, "no", Start,
         "Expose `getfenv`, `setfenv` and `newproxy` to scripts.";
 }

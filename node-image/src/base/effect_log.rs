@@ -268,7 +268,6 @@ impl EffectLog {
         let first_db = unit.effects.first().map_or(0, |effect| effect.db);
         if several {
             self.reserve(unit);
-            self.select(first_db);
             self.append(EntryKind::Bracket, first_db, None, b"*1\r\n$5\r\nMULTI\r\n");
         }
         for effect in &unit.effects {
@@ -467,7 +466,7 @@ mod tests {
         unit.push(2, None, &["DEL", "b"]);
         log.append_unit(&mut unit);
         let kinds: Vec<_> = log.turn().iter().map(|mark| mark.kind).collect();
-        assert_eq!(kinds, [Select, Bracket, Effect, Effect, Bracket]);
+        assert_eq!(kinds, [Bracket, Select, Effect, Effect, Bracket]);
     }
 
     #[test]

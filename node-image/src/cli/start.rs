@@ -158,6 +158,20 @@ fn listen_everywhere(config: &Config) -> Result<[(Vec<TcpListener>, bool); 5], S
     ])
 }
 
+/// Nodes with the same hash seed scan in the same order, so they can continue each other's cursors.
+fn new_store(config: &Config) -> Result<Store, StartError> {
+    let texts = [Name::HashSeed, Name::HoldfastClusterId].map(|name| config.text(name));
+    let seed = match texts.into_iter().find(|text| !text.is_empty()) {
+        Some(text) => xxhash_rust::xxh3::xxh3_128(text.as_bytes()).to_le_bytes(),
+        None => random()?,
+    };
+    let (databases, cluster) = (config.databases(), config.cluster_enabled());
+    let mut store = Store::new(StoreConfig { databases, cluster, seed: HashSeed(seed) });
+    // SPOP must not repeat its choices after a restart.
+    *store.random() = holdfast_store::random::Random::new(u64::from_le_bytes(random()?));
+    Ok(store)
+}
+
 fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, StartError> {
     tracing::info!(
         "Holdfast {VERSION} starting, Redis version={REDIS_VERSION}, PID: {}",
@@ -170,19 +184,14 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     choose_pages(&config);
     time_budget::count_processors();
     allocator::start(config.clone()).map_err(system("start a thread"))?;
-    cpu_affinity::warn_of_threads(&config);
+    config.notices.log();
     let unix = listen_unix(&config).map_err(system("listen on `unixsocket`"))?;
     write_pid_file(&config);
     let poll = mio::Poll::new().map_err(system("create the poller"))?;
     let waker = mio::Waker::new(poll.registry(), MAILBOX).map_err(system("create a waker"))?;
     let registry = poll.registry().try_clone().map_err(system("clone the poller"))?;
     let (to_core, core_mailbox) = mailbox(Some(Arc::new(waker)));
-    let seed = random::<16>()?;
-    let store = Store::new(StoreConfig {
-        databases: config.databases(),
-        cluster: config.cluster_enabled(),
-        seed: HashSeed(seed),
-    });
+    let store = new_store(&config)?;
     let config = Arc::new(config);
     let (boot_id, run_id) = (BootId(random::<16>()?), hex(&random::<20>()?));
     let shared = Arc::new(Shared::new(Arc::clone(&config), boot_id, run_id, unix_ms(), log));

@@ -45,6 +45,7 @@ impl Bus {
                 let token = self.note(asker);
                 self.events.push_back(Event::Dead { token, node, boot_id, config_epoch });
             }
+            ControlCommand::Zone(zone) => self.tell_core(FromBus::Zone { zone, connection }),
             ControlCommand::External { address, port } => {
                 self.tell_core(FromBus::External { address, port, connection });
             }

@@ -50,6 +50,7 @@ impl Bus {
         crate::VERSION.clone_into(&mut state.version);
         state.keys = size(&shared.stats.keys);
         state.keys_in_other_databases = size(&shared.stats.keys_in_other_databases);
+        state.zone = Some(config.text(Name::AvailabilityZone).to_owned());
         state.mode = Some(config.client_mode());
         state.used_bytes = size(&shared.stats.used_bytes);
         state.volume = shared.stats.disk.volume();

@@ -8,7 +8,7 @@ use holdfast_store::number::parse_i64;
 use super::client::write_help;
 use super::{CommandError, Ctx, Outcome};
 use crate::config::secrets;
-use crate::engine::acl::{self, Denied, User};
+use crate::engine::acl::{self, User};
 use crate::engine::dispatch::command_table;
 
 pub use table::COMMANDS;
@@ -113,19 +113,11 @@ fn dryrun(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     if !command.arity_fits(request.len()) {
         return Err(CommandError::wrong_arity(&acl::commands::full_name(command)));
     }
-    let object = |at: usize| lossy(request.get(at).copied().unwrap_or_default());
-    let refused = match user.check(command, request) {
-        Ok(()) => {
-            ctx.reply.ok();
-            return Ok(Outcome::Done);
-        }
-        Err(Denied::Command) => {
-            format!("run the '{}' command", acl::commands::full_name(command))
-        }
-        Err(Denied::Key(at)) => format!("access the '{}' key", object(at)),
-        Err(Denied::Channel(at)) => format!("access the '{}' channel", object(at)),
-    };
-    ctx.reply.bulk_str(&format!("This user has no permissions to {refused}"));
+    let subject = format!("User {}", lossy(name));
+    match user.check_in(ctx.db, command, request) {
+        Ok(()) => ctx.reply.ok(),
+        Err(denied) => ctx.reply.bulk_str(&acl::explain(&subject, denied, command, request)),
+    }
     Ok(Outcome::Done)
 }
 

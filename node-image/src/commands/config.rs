@@ -4,7 +4,8 @@ use holdfast_store::glob;
 
 use super::client::write_help;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
-use crate::config::table::{self, TABLE};
+use crate::config::notices::{Notices, Resolved};
+use crate::config::table::TABLE;
 use crate::config::{Config, Directive, Name, When, as_text, file};
 use crate::engine::core::Core;
 use crate::engine::reconfigure::{failed, put_in_force, set_one};
@@ -106,14 +107,24 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     }
     let mut config = Config::clone(&ctx.core.config);
     let mut seen: Vec<Name> = Vec::new();
+    let mut notices = Notices::default();
     for pair in pairs.chunks(2) {
         let [name, value] = pair else { continue };
         let name = String::from_utf8_lossy(name).into_owned();
-        let Some(directive) = table::find(&name) else {
-            return Err(CommandError::text(format!(
-                "ERR Unknown option or number of arguments for CONFIG SET - '{name}'"
-            )));
+        let (directive, substitute) = match notices.resolve(&name, &String::from_utf8_lossy(value))
+        {
+            Resolved::Known(directive, substitute) => (directive, substitute),
+            Resolved::Foreign(verdict) => {
+                verdict.map_err(|why| failed(&name, &why))?;
+                continue;
+            }
+            Resolved::Unknown => {
+                return Err(CommandError::text(format!(
+                    "ERR Unknown option or number of arguments for CONFIG SET - '{name}'"
+                )));
+            }
         };
+        let value = substitute.as_ref().map_or(*value, String::as_bytes);
         if seen.contains(&directive.id) {
             return Err(failed(&name, "duplicate parameter"));
         }
@@ -129,6 +140,7 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         set.map_err(|why| failed(&name, &why))?;
     }
     put_in_force(ctx.core, config, &seen)?;
+    notices.log();
     ctx.reply.ok();
     Ok(Outcome::Done)
 }
@@ -188,6 +200,8 @@ fn resetstat(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     ctx.core.shared.stats.reset();
     ctx.core.slot_stats.clear();
     ctx.core.observed.reset();
+    ctx.core.scripts.evicted = 0;
+    ctx.core.acl.log.reset_totals();
     ctx.core.store.reset_counts();
     ctx.reply.ok();
     Ok(Outcome::Done)

@@ -228,7 +228,8 @@ fn hello(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
         NodeRole::Replica => "replica",
     };
     let reply = &mut *ctx.reply;
-    reply.map(7);
+    let zone = ctx.core.config.text(crate::config::Name::AvailabilityZone);
+    reply.map(7 + usize::from(!zone.is_empty()));
     for (key, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
         reply.bulk_str(key);
         reply.bulk_str(value);
@@ -243,6 +244,10 @@ fn hello(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     }
     reply.bulk_str("modules");
     reply.array(0);
+    if !zone.is_empty() {
+        reply.bulk_str("availability_zone");
+        reply.bulk_str(zone);
+    }
     Ok(Outcome::Done)
 }
 

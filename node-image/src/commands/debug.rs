@@ -124,6 +124,13 @@ pub const COMMANDS: &[Command] = &[Command {
             ..SUB
         },
         Command {
+            name: "client-enforce-reply-list",
+            arity: 3,
+            summary: "Makes any reply exceed the output limit of an unauthenticated client.",
+            handler: deny_unauthenticated_output,
+            ..SUB
+        },
+        Command {
             name: "digest",
             arity: 2,
             summary: "Returns a digest of the whole dataset.",
@@ -229,7 +236,7 @@ fn object(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     // The value's address is not disclosed, and values are never shared.
     let text = format!(
         "Value at:0x0 refcount:1 encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{idle_s}",
-        value.encoding().name(),
+        value.encoding_with(&limits).name(),
         saved_len(value, &limits),
         super::info::lru_clock(now_ms - idle_s as i64 * 1000),
     );
@@ -262,6 +269,13 @@ fn digest_value(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandErr
         let digest = value.map_or_else(Digest::default, |value| Digest::of(value, expires));
         ctx.reply.simple(&digest.hex());
     }
+    Ok(Outcome::Done)
+}
+
+fn deny_unauthenticated_output(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    allowed(ctx)?;
+    ctx.core.denies_unauthenticated_output = super::parse::integer(args[2])? != 0;
+    ctx.reply.ok();
     Ok(Outcome::Done)
 }
 

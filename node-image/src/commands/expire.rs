@@ -6,6 +6,7 @@ use holdfast_store::number::IntText;
 
 use super::parse::{integer, is_word};
 use super::{Command, CommandError, Ctx, Flags, Group, KeySpec};
+use crate::config::Name;
 use crate::engine::dispatch::spec::KeyUse;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
@@ -117,9 +118,12 @@ pub const COMMANDS: &[Command] = &[
 pub(super) fn set_or_delete(ctx: &mut Ctx<'_>, key: &[u8], at_ms: i64) {
     // On a replica or while loading, the DEL that follows in the stream deletes the key.
     if at_ms <= ctx.now_ms && !ctx.is_replay() {
-        ctx.keys().remove(key);
+        if !ctx.keys().remove(key) {
+            return;
+        }
         ctx.touched(key);
-        ctx.effect(&[&b"DEL"[..], key]);
+        ctx.effect_removal(key, Name::LazyfreeLazyExpire);
+        ctx.core.shared.stats.expired_keys.add(1);
         ctx.notify(EventClass::Generic, "del", key);
     } else {
         ctx.keys().set_expiry(key, Some(at_ms));

@@ -10,6 +10,7 @@ use super::client::write_help;
 use super::scripting::{CALL, CALL_READ_ONLY, keys_and_arguments};
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::engine::persistence::snapshot;
+use crate::engine::replication::features::Feature;
 use crate::engine::scripting::functions::{self, Existing, Library};
 use crate::engine::scripting::session::{self, Program};
 use crate::lua::shebang::ScriptFlags;
@@ -200,6 +201,10 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     }
     let core = &mut *ctx.core;
     let name = core.functions.load(&core.config, source, replace, ctx.origin)?;
+    // A replica without the `server` table would skip the library and acknowledge it.
+    if String::from_utf8_lossy(source).contains("server.register_function") {
+        ctx.effect_needs(Feature::Redis8);
+    }
     ctx.effect_verbatim();
     ctx.reply.bulk_str(&name);
     Ok(Outcome::Done)
@@ -277,6 +282,9 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     })?;
     let core = &mut *ctx.core;
     core.functions.put(&core.config, &sources, existing, ctx.origin)?;
+    if super::generic::dump::is_recent(payload) {
+        ctx.effect_needs(Feature::Redis8);
+    }
     ctx.effect_verbatim();
     ctx.reply.ok();
     Ok(Outcome::Done)

@@ -1,7 +1,7 @@
 //! The table of generic key commands. Expiry commands are in `expire.rs`.
 
 mod basic;
-mod dump;
+pub(super) mod dump;
 mod object;
 pub(super) mod scan;
 mod sort;

@@ -211,6 +211,11 @@ fn pfmerge(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `PFDEBUG GETREG | DECODE | ENCODING | TODENSE key`
 fn pfdebug(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (word, key) = (args[1], args[2]);
+    if word.eq_ignore_ascii_case(b"simd") {
+        // There is no separate SIMD implementation to turn on.
+        ctx.reply.simple("disabled");
+        return DONE;
+    }
     let Some(sparse) = read(ctx, key, hll::is_sparse)? else {
         return Err(CommandError::new("ERR The specified key does not exist"));
     };

@@ -126,6 +126,7 @@ fn server(core: &mut Core, out: &mut String) {
         executable.unwrap_or_default(),
         config_file.unwrap_or_default(),
     );
+    let _ = write!(out, "availability_zone:{}\r\n", core.config.text(Name::AvailabilityZone));
     if let Some(remaining_ms) = core.shutdown.remaining_ms(core.now_ms) {
         let _ = write!(out, "shutdown_in_milliseconds:{remaining_ms}\r\n");
     }
@@ -152,6 +153,18 @@ fn clients(core: &mut Core, out: &mut String) {
         core.tracking.client_count(),
         core.blocked.deadlines(),
         core.standalone.relayed(),
+    );
+    let (reason, actions, remaining_ms) = core.pauses.describe(core.now_ms);
+    let _ = write!(
+        out,
+        "pubsub_clients:{}\r\nwatching_clients:{}\r\ntotal_watched_keys:{}\r\n\
+         total_blocking_keys:{}\r\ntotal_blocking_keys_on_nokey:{}\r\npaused_reason:{reason}\r\n\
+         paused_actions:{actions}\r\npaused_timeout_milliseconds:{remaining_ms}\r\n",
+        core.clients.iter().filter(|client| !client.subscriptions.is_empty()).count(),
+        core.clients.iter().filter(|client| !client.watching.is_empty()).count(),
+        core.watched.key_count(),
+        core.blocked.keys().count(),
+        core.blocked.group_key_count(),
     );
 }
 
@@ -207,10 +220,11 @@ fn keyspace(core: &mut Core, out: &mut String) {
             let expires = core.store.visible_expiring(db);
             let ttl_ms = core.store.mean_ttl_ms(db, core.now_ms);
             let _ = write!(out, "db{db}:keys={keys},expires={expires},avg_ttl={ttl_ms}");
-            // Valkey's name for hashes with fields that expire.
+            // Valkey's and Redis' names for hashes with fields that expire.
             let with_fields = core.store.with_expiring_fields(db);
             if with_fields > 0 {
-                let _ = write!(out, ",keys_with_volatile_items={with_fields}");
+                let _ =
+                    write!(out, ",keys_with_volatile_items={with_fields},subexpiry={with_fields}");
             }
             out.push_str("\r\n");
         }

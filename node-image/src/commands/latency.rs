@@ -113,11 +113,13 @@ fn latest(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     ctx.reply.array(events.seen().count());
     for (event, series) in events.seen() {
         let Some(last) = series.samples().next_back() else { continue };
-        ctx.reply.array(4);
+        ctx.reply.array(6);
         ctx.reply.bulk_str(event.name());
         ctx.reply.integer(last.at_s);
         ctx.reply.integer(last.took_ms as i64);
-        ctx.reply.integer(series.longest_ms as i64);
+        for number in [series.longest_ms, series.sum_ms, series.count] {
+            ctx.reply.integer(number as i64);
+        }
     }
     Ok(Outcome::Done)
 }

@@ -11,7 +11,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "blmove",
         arity: 6,
-        flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::NOSCRIPT).and(Flags::BLOCKING),
+        flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::BLOCKING),
         keys: &[KeySpec::one(1, KeyUse::Take), KeySpec::one(2, KeyUse::Insert)],
         since: "6.2.0",
         summary: "Moves an element between lists. Blocks until one is available.",
@@ -34,7 +34,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "blpop",
         arity: -3,
-        flags: Flags::WRITE.and(Flags::NOSCRIPT).and(Flags::BLOCKING),
+        flags: Flags::WRITE.and(Flags::BLOCKING),
         keys: &[KeySpec::range(1, -2, 1, KeyUse::Take)],
         since: "2.0.0",
         summary: "Pops the first element of a list. Blocks until one is available.",
@@ -46,7 +46,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "brpop",
         arity: -3,
-        flags: Flags::WRITE.and(Flags::NOSCRIPT).and(Flags::BLOCKING),
+        flags: Flags::WRITE.and(Flags::BLOCKING),
         keys: &[KeySpec::range(1, -2, 1, KeyUse::Take)],
         since: "2.0.0",
         summary: "Pops the last element of a list. Blocks until one is available.",
@@ -58,7 +58,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "brpoplpush",
         arity: 4,
-        flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::NOSCRIPT).and(Flags::BLOCKING),
+        flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::BLOCKING),
         keys: &[KeySpec::one(1, KeyUse::Take), KeySpec::one(2, KeyUse::Insert)],
         since: "2.2.0",
         summary: "Moves the last element to the head of another list. Blocks until one is available.",

@@ -9,7 +9,7 @@
 //!   history VERSION TEXT      what changed in that version
 //!   deprecated VERSION TEXT   since when it is deprecated, and its replacement
 //!   internal                  used only between servers
-//!   differs TEXT              how this node differs from Redis 7.0
+//!   differs TEXT              how this node differs from Redis 8.8 or Valkey 9.1
 //!   missing VERSION TEXT      a Redis command (since VERSION) that is not supported, and why
 //! ```
 //!

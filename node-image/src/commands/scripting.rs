@@ -208,8 +208,11 @@ fn evalsha_ro(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError
 
 fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let body = args.get(2).copied().unwrap_or_default();
-    let sha = ctx.core.scripts.load(&ctx.core.config, body)?;
-    ctx.reply.bulk_str(&sha);
+    match ctx.core.scripts.load(&ctx.core.config, body) {
+        // A missing script is no reason to stop replicating.
+        Err(_) if ctx.is_replay() => {}
+        sha => ctx.reply.bulk_str(&sha?),
+    }
     Ok(Outcome::Done)
 }
 

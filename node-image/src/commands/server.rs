@@ -101,17 +101,29 @@ pub const COMMANDS: &[Command] = &[
         since: "4.0.0",
         summary: "A container for module commands. Modules are not supported.",
         complexity: "Depends on subcommand.",
-        subcommands: &[Command {
-            name: "list",
-            container: "module",
-            arity: 2,
-            flags: Flags::ADMIN.and(Flags::NOSCRIPT),
-            since: "4.0.0",
-            summary: "Lists the loaded modules; always empty.",
-            complexity: "O(N) where N is the number of loaded modules.",
-            handler: module_list,
-            ..SERVER
-        }],
+        subcommands: &[
+            Command {
+                name: "list",
+                container: "module",
+                arity: 2,
+                flags: Flags::ADMIN.and(Flags::NOSCRIPT),
+                since: "4.0.0",
+                summary: "Lists the loaded modules; always empty.",
+                complexity: "O(N) where N is the number of loaded modules.",
+                handler: module_list,
+                ..SERVER
+            },
+            Command {
+                name: "help",
+                container: "module",
+                arity: 2,
+                flags: Flags::LOADING.and(Flags::STALE),
+                since: "5.0.0",
+                summary: "Lists the subcommands.",
+                handler: module_help,
+                ..SERVER
+            },
+        ],
         ..SERVER
     },
 ];
@@ -225,7 +237,12 @@ fn monitor(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
 }
 
 fn time(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
-    let now_us = unix_us();
+    let scripts = &mut ctx.core.scripts;
+    let now_us = if scripts.running.is_some() {
+        *scripts.time_us.get_or_insert_with(unix_us)
+    } else {
+        unix_us()
+    };
     ctx.reply.array(2);
     ctx.reply.bulk_integer((now_us / 1_000_000) as i64);
     ctx.reply.bulk_integer((now_us % 1_000_000) as i64);
@@ -328,4 +345,15 @@ fn slowlog_help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError>
 fn module_list(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     ctx.reply.array(0);
     Ok(Outcome::Done)
+}
+
+fn module_help(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
+    const LINES: &[&str] = &[
+        "MODULE <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+        "LIST",
+        "    Return an empty list: modules are not supported.",
+        "HELP",
+        "    Print this help.",
+    ];
+    write_help(ctx, LINES)
 }

@@ -29,7 +29,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "bzpopmax",
         arity: -3,
-        flags: Flags::WRITE.and(Flags::NOSCRIPT).and(Flags::BLOCKING).and(Flags::FAST),
+        flags: Flags::WRITE.and(Flags::BLOCKING).and(Flags::FAST),
         keys: &[KeySpec::range(1, -2, 1, KeyUse::Take)],
         since: "5.0.0",
         summary: "Pops the member with the highest score. Blocks until one is available.",
@@ -41,7 +41,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "bzpopmin",
         arity: -3,
-        flags: Flags::WRITE.and(Flags::NOSCRIPT).and(Flags::BLOCKING).and(Flags::FAST),
+        flags: Flags::WRITE.and(Flags::BLOCKING).and(Flags::FAST),
         keys: &[KeySpec::range(1, -2, 1, KeyUse::Take)],
         since: "5.0.0",
         summary: "Pops the member with the lowest score. Blocks until one is available.",

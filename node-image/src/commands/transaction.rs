@@ -80,7 +80,8 @@ pub const COMMANDS: &[Command] = &[
 
 fn multi(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     if let Some(client) = ctx.core.clients.get_mut(ctx.client) {
-        if client.multi.is_some() {
+        if let Some(multi) = &mut client.multi {
+            multi.aborted = true;
             return Err(CommandError::new("ERR MULTI calls can not be nested"));
         }
         client.multi = Some(Multi::default());

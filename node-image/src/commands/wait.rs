@@ -12,7 +12,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "wait",
         arity: 3,
-        flags: Flags::NOSCRIPT.and(Flags::BLOCKING),
+        flags: Flags::BLOCKING,
         extra_categories: Categories::CONNECTION,
         since: "3.0.0",
         summary: "Waits until replicas have the writes of this connection.",
@@ -22,7 +22,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "waitaof",
         arity: 4,
-        flags: Flags::NOSCRIPT.and(Flags::BLOCKING),
+        flags: Flags::BLOCKING,
         extra_categories: Categories::CONNECTION,
         since: "7.2.0",
         summary: "Waits until the writes of this connection are durable here and on replicas.",

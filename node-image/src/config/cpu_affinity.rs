@@ -25,14 +25,3 @@ pub fn bind(config: &Config, directive: Name) {
         tracing::warn!("Failed to pin a thread to CPUs {list}: {error}.");
     }
 }
-
-/// Warns that `io-threads` has no effect, since the user would expect a speedup.
-pub fn warn_of_threads(config: &Config) {
-    let threads = config.int(Name::IoThreads);
-    if threads > 1 {
-        tracing::warn!(
-            "io-threads {threads} has no effect: one thread handles all commands and their I/O. \
-             Add shards to use more CPUs."
-        );
-    }
-}

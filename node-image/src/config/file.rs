@@ -10,8 +10,10 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use holdfast_directives::IF_KNOWN;
 use holdfast_wire::resp::request::{push_quoted, split_words};
 
+use super::notices::Resolved;
 use super::renamed::Lookup;
 use super::table::{self, Name};
 use super::{Config, Directive, TABLE, as_text};
@@ -20,17 +22,14 @@ use crate::base::durable;
 #[doc(hidden)]
 pub use crate::compat::config_file::*;
 
-/// Obsolete directives that Redis 7 still accepts, because many files have them.
-const BYGONE: [&str; 3] =
-    ["list-max-ziplist-entries", "list-max-ziplist-value", "lua-replicate-commands"];
-
 /// How deep files may include each other.
 const INCLUDES_MAX: usize = 16;
 
 /// A configuration that cannot be used. Shown as the lines that Redis shows.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "\n*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\n{place}, at line {line}\n>>> '{text}'\n{why}"
+    "\n*** FATAL CONFIG FILE ERROR (Redis {}) ***\n{place}, at line {line}\n>>> '{text}'\n{why}",
+    crate::REDIS_VERSION
 )]
 pub struct ConfigError {
     place: String,
@@ -158,7 +157,7 @@ impl Reader<'_> {
             why,
         };
         for (at, text) in bytes.split(|byte| *byte == b'\n').enumerate() {
-            let trimmed = text.trim_ascii();
+            let trimmed = known_optional(text).unwrap_or(text).trim_ascii();
             if trimmed.is_empty() || trimmed.starts_with(b"#") {
                 continue;
             }
@@ -195,11 +194,13 @@ impl Reader<'_> {
         if name.eq_ignore_ascii_case("rename-command") {
             return self.config.renamed.rename(values, self.commands);
         }
-        if BYGONE.iter().any(|bygone| name.eq_ignore_ascii_case(bygone)) && values.len() == 1 {
-            return Ok(());
-        }
-        let Some(directive) = table::find(name) else {
-            return Err("Bad directive or wrong number of arguments".into());
+        let directive = match self.config.notices.resolve(name, &values.join(" ")) {
+            Resolved::Known(directive, None) => directive,
+            Resolved::Known(directive, Some(value)) => {
+                return self.config.set(directive, &[&value]);
+            }
+            Resolved::Foreign(verdict) if !values.is_empty() => return verdict,
+            _ => return Err("Bad directive or wrong number of arguments".into()),
         };
         if directive.id == Name::Save && !std::mem::replace(&mut self.save_seen, true) {
             self.config.set(directive, &[""])?;
@@ -264,27 +265,24 @@ impl Reader<'_> {
 /// Rejects settings that the node would not honour. Only the final value counts, so the command
 /// line can override a setting in an existing Redis configuration file.
 fn refuse_what_is_not_done(config: &Config) -> Result<(), ConfigError> {
-    let refused = [
-        (
-            Name::Daemonize,
-            "daemonize yes",
-            "not supported: the node runs only in the foreground; remove the directive",
-        ),
-        (
-            Name::SyslogEnabled,
-            "syslog-enabled yes",
-            "not supported: the node logs to standard output or to `logfile`; remove the directive",
-        ),
-    ];
-    match refused.into_iter().find(|(name, ..)| config.yes(*name)) {
-        None => Ok(()),
-        Some((_, text, why)) => Err(ConfigError {
-            place: "Reading the whole configuration".to_owned(),
-            line: 0,
-            text: text.to_owned(),
-            why: why.to_owned(),
-        }),
+    if !config.yes(Name::SyslogEnabled) {
+        return Ok(());
     }
+    let why =
+        "not supported: the node logs to standard output or to `logfile`; remove the directive";
+    Err(ConfigError {
+        place: "Reading the whole configuration".to_owned(),
+        line: 0,
+        text: "syslog-enabled yes".to_owned(),
+        why: why.to_owned(),
+    })
+}
+
+/// The directive of an [`IF_KNOWN`] line, if this node knows it.
+fn known_optional(line: &[u8]) -> Option<&[u8]> {
+    let rest = line.strip_prefix(IF_KNOWN.as_bytes())?;
+    let name = rest.split(u8::is_ascii_whitespace).next()?;
+    table::find(as_text(name).ok()?).map(|_| rest)
 }
 
 /// Reads a password file. One trailing line break is not part of the password.
@@ -318,7 +316,10 @@ fn rewritten(config: &Config, users: &[Vec<u8>], old: &[u8], force_all: bool) ->
     let mut done: Vec<Name> = Vec::new();
     let mut announced = false;
     for line in old.split_inclusive(|byte| *byte == b'\n') {
-        let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+        let mut words = known_optional(line)
+            .unwrap_or(line)
+            .split(u8::is_ascii_whitespace)
+            .filter(|word| !word.is_empty());
         let word = words.next().unwrap_or_default();
         if word.eq_ignore_ascii_case(b"user") {
             continue;

@@ -19,7 +19,6 @@ use jiff::Timestamp;
 use tracing::{Event, Level, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::fmt::FmtContext;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
-use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -32,6 +31,8 @@ use crate::config::{Config, Name};
 #[derive(Default)]
 pub struct Log {
     level: Option<reload::Handle<LevelFilter, Registry>>,
+    /// `hide-user-data-from-log`.
+    pub(crate) redacts: Arc<AtomicBool>,
     /// True on a replica: shown in each line.
     pub is_replica: Arc<AtomicBool>,
 }
@@ -61,14 +62,16 @@ fn filter(level: &str) -> LevelFilter {
 pub fn start(config: &Config) -> io::Result<Log> {
     let (level, handle) = reload::Layer::new(filter(config.text(Name::Loglevel)));
     let is_replica = Arc::new(AtomicBool::new(false));
-    let sink = match config.text(Name::Logfile) {
-        "" => BoxMakeWriter::new(io::stdout),
+    let redacts = Arc::new(AtomicBool::new(config.yes(Name::HideUserDataFromLog)));
+    let sink: Box<dyn io::Write + Send> = match config.text(Name::Logfile) {
+        "" => Box::new(io::stdout()),
         // Like every configured file, it is relative to `dir`.
         path => {
             let path = Path::new(config.text(Name::Dir)).join(path);
-            BoxMakeWriter::new(Mutex::new(LogFile::open(path)?))
+            Box::new(LogFile::open(path)?)
         }
     };
+    let sink = Mutex::new(Redacting { sink, is_on: Arc::clone(&redacts) });
     let registry = tracing_subscriber::registry().with(level);
     let started = match config.text(Name::LogFormat) {
         "json" => {
@@ -83,7 +86,32 @@ pub fn start(config: &Config) -> io::Result<Log> {
         }
     };
     let level = started.is_ok().then_some(handle);
-    Ok(Log { level, is_replica })
+    Ok(Log { level, redacts, is_replica })
+}
+
+/// Hides user data, which log messages always put in single quotes. The data may contain quotes
+/// itself, so everything from the first to the last is hidden.
+struct Redacting {
+    sink: Box<dyn io::Write + Send>,
+    is_on: Arc<AtomicBool>,
+}
+
+impl io::Write for Redacting {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(line);
+        let quoted = text.split_once(" '").filter(|_| self.is_on.load(Relaxed));
+        match quoted.and_then(|(head, rest)| Some((head, rest.rsplit_once('\'')?.1))) {
+            Some((head, tail)) => {
+                self.sink.write_all(format!("{head} *redacted*{tail}").as_bytes())?;
+            }
+            None => self.sink.write_all(line)?,
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
+    }
 }
 
 /// A log file that is reopened at its path after `logrotate` has renamed it.

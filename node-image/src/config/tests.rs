@@ -84,12 +84,11 @@ fn an_unknown_directive_is_named_with_its_line() {
     let error = config(&[path.to_str().unwrap()]).unwrap_err().to_string();
     assert!(error.contains("FATAL CONFIG FILE ERROR"), "{error}");
     assert!(error.contains("at line 3\n>>> 'no-such-thing 1'"), "{error}");
-    assert!(config(&["--daemonize", "yes"]).is_err());
 }
 
 /// Many users start with the redis.conf that ships with Redis.
 #[test]
-fn a_file_for_another_system_is_taken_and_the_command_line_takes_back_what_is_not_done() {
+fn a_file_with_directives_that_have_no_effect_loads() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("redis.conf");
     let lines = "daemonize yes\njemalloc-bg-thread yes\nactive-defrag-cycle-min 1\n\
@@ -97,10 +96,17 @@ fn a_file_for_another_system_is_taken_and_the_command_line_takes_back_what_is_no
                  list-max-ziplist-entries 512\nlist-max-ziplist-value 64\n";
     std::fs::write(&path, lines).unwrap();
     let path = path.to_str().unwrap();
-    let error = config(&[path]).unwrap_err().to_string();
-    assert!(error.contains("only in the foreground"), "{error}");
-    let config = config(&[path, "--daemonize", "no"]).unwrap();
+    let config = config(&[path]).unwrap();
     assert_eq!(config.renamed.meaning(b"flushall"), renamed::Meaning::Nothing);
+}
+
+#[test]
+fn a_conditional_line_applies_only_if_its_directive_is_known() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("node.conf");
+    let lines = "#holdfast-if-known holdfast-rdb-dialect redis\n#holdfast-if-known future 1\n";
+    std::fs::write(&path, lines).unwrap();
+    assert_eq!(config(&[path.to_str().unwrap()]).unwrap().text(Name::HoldfastRdbDialect), "redis");
 }
 
 /// CPU lists use the syntax of redis.conf. An invalid list is refused, not ignored.

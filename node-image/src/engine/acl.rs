@@ -12,8 +12,11 @@
 //!
 //! The operator's user exists only on the control port and is never listed.
 
+pub mod absent;
 pub mod certificate;
 pub mod commands;
+mod databases;
+mod denial;
 #[deny(clippy::indexing_slicing)]
 mod file;
 mod log;
@@ -31,8 +34,9 @@ use crate::config::{Config, Name, secrets};
 use crate::engine::clients::{ClientId, description};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
-use crate::messages::reply::CommandError;
 
+pub(crate) use denial::{explain, refusal_for};
+pub use denial::{refusal, refusal_at_exec, refusal_in_script};
 pub use file::{FileError, load, load_at_start, save};
 pub use log::{AclLog, Entry};
 pub use rule::RuleError;
@@ -207,11 +211,13 @@ pub fn check(
     if client.kind.is_own() || client.user.is_unrestricted() {
         return Ok(());
     }
-    let checked = client.user.check(command, args);
+    let db = client.multi.as_ref().and_then(|multi| multi.selected).unwrap_or(client.db);
+    let checked = client.user.check_in(db, command, args);
     if let Err(denied) = checked {
         let username = client.user.name.clone();
         let at = |at: usize| args.get(at).copied().unwrap_or_default().to_vec();
         let (reason, object) = match denied {
+            Denied::Database => ("database", commands::full_name(command).into_bytes()),
             Denied::Command => ("command", commands::full_name(command).into_bytes()),
             Denied::Key(place) => ("key", at(place)),
             Denied::Channel(place) => ("channel", at(place)),
@@ -236,53 +242,10 @@ pub fn log_refusal(
     core.acl.log.add(entry, core.config.size(Name::AcllogMaxLen));
 }
 
-/// The error for a denied request.
-pub fn refusal(denied: Denied, command: &Command) -> CommandError {
-    match denied {
-        Denied::Command => CommandError::text(format!(
-            "NOPERM this user has no permissions to run the '{}' command",
-            commands::full_name(command)
-        )),
-        Denied::Key(_) => CommandError::new(
-            "NOPERM this user has no permissions to access one of the keys used as arguments",
-        ),
-        Denied::Channel(_) => CommandError::new(
-            "NOPERM this user has no permissions to access one of the channels used as arguments",
-        ),
-    }
-}
-
-/// The error for a request that was allowed when queued, but is denied at EXEC.
-pub fn refusal_at_exec(denied: Denied) -> CommandError {
-    let reason = match denied {
-        Denied::Command => "no permission to execute the command or subcommand",
-        Denied::Key(_) => "no permission to touch the specified keys",
-        Denied::Channel(_) => {
-            "no permission to access one of the channels used as argument to the command"
-        }
-    };
-    CommandError::text(format!(
-        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the \
-         EXEC call. This command is no longer allowed for the following reason: {reason}"
-    ))
-}
-
-/// The error for a denied command in a script.
-pub fn refusal_in_script(denied: Denied) -> CommandError {
-    let reason = match denied {
-        Denied::Command => "can't run this command or subcommand",
-        Denied::Key(_) => {
-            "can't access at least one of the keys mentioned in the command arguments"
-        }
-        Denied::Channel(_) => "can't publish to the channel mentioned in the command",
-    };
-    CommandError::text(format!("ERR The user executing the script {reason}"))
-}
-
 /// Whether a client's request may read keys that its arguments do not name (SORT BY and GET).
 pub fn reads_all_keys(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) -> bool {
     core.clients.get(id).is_none_or(|client| {
-        client.user.is_unrestricted() || client.user.reads_all_keys(command, args)
+        client.user.is_unrestricted() || client.user.reads_all_keys_in(client.db, command, args)
     })
 }
 

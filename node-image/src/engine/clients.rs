@@ -81,6 +81,8 @@ pub struct Multi {
     pub some_have: u32,
     /// Flags that at least one queued command lacks.
     pub some_lack: u32,
+    /// The database of the last queued SELECT.
+    pub selected: Option<usize>,
 }
 
 impl Multi {
@@ -91,6 +93,9 @@ impl Multi {
         self.bytes += place + memory::arguments_bytes(&args);
         self.some_have |= flags.0;
         self.some_lack |= !flags.0;
+        if command.name == "select" {
+            self.selected = args.get(1).and_then(|db| std::str::from_utf8(db).ok()?.parse().ok());
+        }
         self.queued.push((command, args));
     }
 

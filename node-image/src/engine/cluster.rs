@@ -41,6 +41,10 @@ pub fn on_message(core: &mut Core, message: FromBus) {
             let facts = facts(core, slots.iter());
             core.to_bus.send(ToBus::KeysCounted { question, facts });
         }
+        FromBus::Zone { zone, connection } => {
+            let result = reconfigure::set_as_one(core, &[(Name::AvailabilityZone, zone)]);
+            core.to_bus.send(ToBus::ExternalSet { connection, result });
+        }
         FromBus::External { address, port, connection } => {
             // Set both together, so that no address is announced without a listener behind it.
             let news = [(Name::ExternalPort, port.to_string()), (Name::ExternalAddress, address)];

@@ -138,6 +138,8 @@ pub struct Core {
     pub exit_code: Option<u8>,
     /// Periodic tasks are suspended (DEBUG PAUSE-CRON).
     pub cron_paused: bool,
+    /// Unauthenticated clients may have no pending output (DEBUG CLIENT-ENFORCE-REPLY-LIST).
+    pub(crate) denies_unauthenticated_output: bool,
     /// The active expiry cycle runs (DEBUG SET-ACTIVE-EXPIRE).
     pub expires_by_itself: bool,
     /// RESTORE does not verify payload checksums (DEBUG).
@@ -190,8 +192,7 @@ pub struct Parts {
 impl Core {
     /// A core with an empty store and no clients.
     pub fn with_commands(parts: Parts, commands: &'static CommandTable) -> Self {
-        let config = parts.shared.config.load_full();
-        let mut clients = Clients::default();
+        let (config, mut clients) = (parts.shared.config.load_full(), Clients::default());
         let mut core = Core {
             commands,
             store: parts.store,
@@ -234,6 +235,7 @@ impl Core {
             oom_score: oom_score::OomScore::default(),
             exit_code: None,
             cron_paused: false,
+            denies_unauthenticated_output: false,
             expires_by_itself: true,
             skips_checksums: false,
             rewrites_whole_config: false,

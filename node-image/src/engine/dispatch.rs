@@ -166,7 +166,7 @@ fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut Repl
     }
     if let Some(client) = core.clients.get_mut(id) {
         client.waits_unanswered = !is_answered;
-        client.commands += u64::from(ran.is_some());
+        client.commands += u64::from(ran.is_some() && client.blocked.is_none());
         // ASKING before MULTI applies to the whole transaction.
         client.asking |= asking && client.multi.is_some();
     }
@@ -309,11 +309,16 @@ pub fn run(core: &mut Core, call: Call, args: &[&[u8]], reply: &mut ReplyBuf) ->
     core.collect_expired();
     let took = core.latency.took(work_began, started.elapsed());
     let outcome = settle(core, call, args, result, took, (mark, reply_before), reply);
+    if in_exec && let Some(client) = core.clients.get_mut(id) {
+        client.commands += 1;
+    }
     if origin == Origin::Client {
         core.note_read(id, command, args);
     }
     let source = if core.scripts.running.is_some() { Source::Script } else { Source::Client(id) };
-    core.show_to_monitors(source, db, command, args);
+    if !woken {
+        core.show_to_monitors(source, db, command, args);
+    }
     outcome
 }
 
@@ -340,9 +345,7 @@ fn settle(
     core.shared.stats.commands.add(u64::from(!waits));
     let tracks = core.latency.tracks;
     let count = core.observed.of(command);
-    if waits {
-        count.nanos += took.as_nanos() as u64;
-    } else {
+    if !waits {
         count.ran(took, tracks);
     }
     core.latency.note_command(command, core.now_ms, took);
@@ -362,7 +365,7 @@ fn settle(
     };
     let reply_bytes = reply.len().saturating_sub(reply_before);
     accounting::note(core, call, args, took, reply_bytes);
-    if core.latency.is_slow(took) && !command.flags.has(Flags::SKIP_SLOWLOG) {
+    if core.latency.is_slow(took) && !waits && !command.flags.has(Flags::SKIP_SLOWLOG) {
         let (address, name) = match core.clients.get(id) {
             Some(client) => (client.address.clone(), client.name.clone()),
             None => (String::new(), Vec::new()),

@@ -2,6 +2,8 @@
 //!
 //! CONFIG SET, a reloaded configuration file and the control port all use it.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::config::table::{self, TABLE};
 use crate::config::{Config, Directive, Name, open_files};
 use crate::engine::clients::listeners;
@@ -43,6 +45,12 @@ pub(crate) fn put_in_force(
         core.acl.forget_requirepass();
     }
     core.set_config(config);
+    core.shared.log.redacts.store(core.config.yes(Name::HideUserDataFromLog), Relaxed);
+    if seen.contains(&Name::HoldfastLuaMemoryLimit) {
+        let engines = core.scripts.engine.iter().chain(&core.functions.engine);
+        engines
+            .for_each(|engine| engine.limit_memory(core.config.size(Name::HoldfastLuaMemoryLimit)));
+    }
     if seen.contains(&Name::Loglevel) {
         core.shared.log.set_level(core.config.text(Name::Loglevel));
     }

@@ -46,6 +46,7 @@ use crate::engine::clients::{ClientId, watch};
 use crate::engine::core::Core;
 use crate::engine::oom_score;
 use crate::engine::persistence::{self, boot};
+use crate::engine::scripting::sharing;
 use crate::messages::bus::ToBus;
 use crate::messages::reply::CommandError;
 use history::{History, StreamId};
@@ -305,6 +306,7 @@ pub fn wants_turn(core: &Core) -> bool {
 /// The end of a turn: replicas get what the turn wrote.
 pub fn on_turn(core: &mut Core) {
     ack::on_turn(core);
+    sharing::on_turn(core);
     // During a switchover the log must not grow: the successor was told its final offset.
     let may_ask = !core.pauses.is_handing_over();
     if may_ask && core.replication.waits.ask_for_acks() && !core.replication.is_replica() {
@@ -373,12 +375,16 @@ fn ping(core: &mut Core) {
         core.replication.pinged_ms = core.now_ms;
     } else if due && !quiet {
         core.replication.pinged_ms = core.now_ms;
-        let wrote_nothing = core.log.end() == core.turn_began_at;
-        core.log.append_raw(EntryKind::Filler, 0, None, b"*1\r\n$4\r\nPING\r\n");
-        if wrote_nothing {
-            // A PING is not a write, so this turn's replies need no write lease for it.
-            core.turn_began_at = core.log.end();
-        }
+        append_filler(core, b"*1\r\n$4\r\nPING\r\n");
+    }
+}
+
+/// Appends a request that is not a write, so this turn's replies need no write lease for it.
+pub(crate) fn append_filler(core: &mut Core, request: &[u8]) {
+    let wrote_nothing = core.log.end() == core.turn_began_at;
+    core.log.append_raw(EntryKind::Filler, 0, None, request);
+    if wrote_nothing {
+        core.turn_began_at = core.log.end();
     }
 }
 

@@ -11,11 +11,13 @@
 //!
 //! A script runs to completion in its client's turn. Nothing else runs meanwhile, except for the
 //! BUSY replies once it has run too long. The effects of its commands are logged, never the script,
-//! so replicas and files need no script support.
+//! so replicas and files need no script support. Replicas get the loaded scripts only to have them
+//! after a failover (`sharing.rs`).
 
 pub mod functions;
 mod recent;
 pub mod session;
+pub(crate) mod sharing;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -40,6 +42,14 @@ pub struct Script {
     pub text: Box<[u8]>,
     /// When it was last used.
     used: Cell<u64>,
+    /// SCRIPT LOAD has named it.
+    is_loaded: Cell<bool>,
+}
+
+impl Script {
+    fn bytes(&self) -> usize {
+        self.text.len() + 2 * self.sha.len() + 64
+    }
 }
 
 /// Maximum number of scripts cached only by EVAL. The least recently used one is evicted.
@@ -79,7 +89,13 @@ impl Running {
 /// The command thread's scripting state.
 #[derive(Default)]
 pub struct Scripts {
-    engine: Option<Rc<Engine>>,
+    pub(crate) engine: Option<Rc<Engine>>,
+    /// What TIME has told the running script. Time stands still in a script.
+    pub(crate) time_us: Option<u64>,
+    /// How many scripts were evicted.
+    pub(crate) evicted: u64,
+    sharing: sharing::Sharing,
+    cached_bytes: usize,
     cache: BTreeMap<Rc<str>, Rc<Script>>,
     /// Scripts cached only by EVAL, which can be evicted.
     evaluated: Vec<Rc<Script>>,
@@ -157,11 +173,14 @@ impl Scripts {
     /// digest.
     pub fn load(&mut self, config: &Config, body: &[u8]) -> Result<Rc<str>, CommandError> {
         let sha = sha1_hex(body);
-        if let Some(script) = self.cache.get(&*sha) {
-            self.evaluated.retain(|evaluated| !Rc::ptr_eq(evaluated, script));
-            return Ok(Rc::clone(&script.sha));
+        let script = match self.cache.get(&*sha) {
+            Some(script) => Rc::clone(script),
+            None => self.compile(config, sha, body)?,
+        };
+        if self.sharing.add(&script) {
+            self.evaluated.retain(|evaluated| !Rc::ptr_eq(evaluated, &script));
         }
-        Ok(Rc::clone(&self.compile(config, sha, body)?.sha))
+        Ok(Rc::clone(&script.sha))
     }
 
     /// A known script, ready to be called.
@@ -187,6 +206,8 @@ impl Scripts {
             let Some((oldest, _)) = all.min_by_key(|(_, script)| script.used.get()) else { break };
             let oldest = self.evaluated.swap_remove(oldest);
             self.cache.remove(&oldest.sha);
+            self.cached_bytes -= oldest.bytes();
+            self.evicted += 1;
             if let Some(engine) = &self.engine {
                 engine
                     .forget(&oldest.sha)
@@ -208,7 +229,14 @@ impl Scripts {
             CommandError::text(format!("ERR Error compiling script (new function): {text}"))
         })?;
         let (sha, used) = (Rc::from(sha), Cell::new(self.uses));
-        let script = Rc::new(Script { sha, flags: head.flags, text: body.into(), used });
+        let script = Rc::new(Script {
+            sha,
+            flags: head.flags,
+            text: body.into(),
+            used,
+            is_loaded: Cell::new(false),
+        });
+        self.cached_bytes += script.bytes();
         self.cache.insert(Rc::clone(&script.sha), Rc::clone(&script));
         Ok(script)
     }
@@ -216,6 +244,8 @@ impl Scripts {
     /// Removes all scripts and discards their Lua state.
     pub fn flush(&mut self) {
         self.cache.clear();
+        self.cached_bytes = 0;
+        self.sharing.flush();
         self.evaluated.clear();
         self.recent = Recent::default();
         self.engine = None;
@@ -233,7 +263,7 @@ impl Scripts {
 
     /// Bytes of known scripts.
     pub fn cached_bytes(&self) -> usize {
-        self.cache.values().map(|script| script.text.len() + 2 * script.sha.len() + 64).sum()
+        self.cached_bytes
     }
 
     /// Bytes that Lua holds.
@@ -289,5 +319,6 @@ pub(crate) fn new_engine(config: &Config, functions: bool) -> Result<Engine, Com
     getrandom::fill(&mut seed).map_err(|error| failed(error.to_string()))?;
     let deprecated = config.yes(Name::LuaEnableDeprecatedApi);
     Engine::new(u32::from_le_bytes(seed), deprecated, functions)
+        .inspect(|engine| engine.limit_memory(config.size(Name::HoldfastLuaMemoryLimit)))
         .map_err(|error| failed(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! The `redis` table that scripts see.
+//! The `redis` table that scripts see. As in Valkey, `server` is another name for it.
 //!
 //! Its functions are fixed for the life of a Lua state, so a library may keep references to them.
 //! They find the running script's session through [`host`]. They are native functions, so
@@ -11,9 +11,6 @@ use sha1::{Digest, Sha1};
 use super::host::{self, Host};
 use super::{debugger, reply, runtime};
 use crate::messages::reply::CommandError;
-
-/// The Redis version reported to scripts, whose scripting API this implements.
-const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
 
 /// An error that reaches the script as a table, as failed commands do.
 #[derive(Debug, thiserror::Error)]
@@ -101,16 +98,18 @@ fn ask<R>(question: impl FnOnce(&mut dyn Host) -> R) -> mlua::Result<R> {
 /// The part of the `redis` table shared by scripts and by libraries that register functions.
 pub fn common(lua: &Lua) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
-    for (name, number) in [
-        ("LOG_DEBUG", 0),
-        ("LOG_VERBOSE", 1),
-        ("LOG_NOTICE", 2),
-        ("LOG_WARNING", 3),
-        ("REDIS_VERSION_NUM", VERSION.1),
-    ] {
+    for (name, number) in
+        [("LOG_DEBUG", 0), ("LOG_VERBOSE", 1), ("LOG_NOTICE", 2), ("LOG_WARNING", 3)]
+    {
         redis.set(name, number)?;
     }
-    redis.set("REDIS_VERSION", VERSION.0)?;
+    for (name, version) in [("REDIS", crate::REDIS_VERSION), ("VALKEY", crate::VALKEY_VERSION)] {
+        let parts = version.split('.').filter_map(|part| part.parse::<u32>().ok());
+        redis
+            .set(format!("{name}_VERSION_NUM"), parts.fold(0, |number, part| number << 8 | part))?;
+        redis.set(format!("{name}_VERSION"), version)?;
+    }
+    redis.set("SERVER_NAME", "redis")?;
     redis.set("log", lua.create_function(log)?)?;
     Ok(redis)
 }
@@ -139,6 +138,15 @@ pub fn table(lua: &Lua, functions: bool) -> mlua::Result<Table> {
     redis.set("breakpoint", lua.create_function(breakpoint)?)?;
     redis.set("debug", lua.create_function(debug)?)?;
     Ok(redis)
+}
+
+/// The `os` table. It has only `clock`: the CPU time of the process in seconds.
+pub(super) fn os_table(lua: &Lua) -> mlua::Result<Table> {
+    let clock = lua.create_function(|_, ()| {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+        Ok(time.tv_sec as f64 + time.tv_nsec as f64 / 1e9)
+    })?;
+    lua.create_table_from([("clock", clock)])
 }
 
 fn breakpoint(lua: &Lua, _: MultiValue) -> mlua::Result<bool> {
@@ -200,9 +208,7 @@ fn request<R>(
         )));
     }
     let Some(words) = args.iter().map(Word::of).collect::<Option<Vec<Word>>>() else {
-        return Ok(Err(CommandError::new(
-            "ERR Lua redis lib command arguments must be strings or integers",
-        )));
+        return Ok(Err(CommandError::new("ERR Command arguments must be strings or integers")));
     };
     let words: Vec<&[u8]> = words.iter().map(Word::bytes).collect();
     ask(|host| question(host, &words))

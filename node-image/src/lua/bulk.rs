@@ -16,13 +16,21 @@ const EXPANSION_MAX: usize = 128;
 /// limit always stays in force.
 pub(super) struct HasFinalizers;
 
+/// App data: the configured memory limit.
+pub(super) struct BytesMax(pub(super) usize);
+
+/// The memory limit of a state, also while it is lifted.
+pub(super) fn bytes_max(lua: &Lua) -> usize {
+    lua.app_data_ref::<BytesMax>().map_or(LUA_BYTES_MAX, |limit| limit.0)
+}
+
 /// Calls `make`, which allocates at most `bytes` in Lua and runs no Lua code.
 pub(super) fn create<R>(
     lua: &Lua,
     bytes: usize,
     make: impl FnOnce() -> mlua::Result<R>,
 ) -> mlua::Result<R> {
-    let fits = lua.used_memory().saturating_add(bytes) <= LUA_BYTES_MAX;
+    let fits = lua.used_memory().saturating_add(bytes) <= bytes_max(lua);
     if !fits || lua.app_data_ref::<HasFinalizers>().is_some() {
         return make();
     }

@@ -18,7 +18,7 @@ pub(super) mod text;
 
 use mlua::{Lua, MultiValue, Table, Value};
 
-use super::runtime::{self, LUA_BYTES_MAX};
+use super::runtime;
 
 /// Puts the libraries into a table, by name.
 pub fn add(lua: &Lua, libraries: &Table) -> mlua::Result<()> {
@@ -35,7 +35,7 @@ pub fn text(lua: &Lua) -> mlua::Result<Table> {
 
 /// Fails if `bytes` more would exceed the Lua memory limit.
 fn check_room(lua: &Lua, bytes: usize) -> mlua::Result<()> {
-    if bytes > LUA_BYTES_MAX.saturating_sub(lua.used_memory()) {
+    if bytes > super::bulk::bytes_max(lua).saturating_sub(lua.used_memory()) {
         return Err(mlua::Error::MemoryError("not enough memory".to_owned()));
     }
     Ok(())

@@ -204,13 +204,15 @@ strings.__index, strings.__metatable = globals.string, sealed
 for name, library in next, host.libraries do
   globals[name] = freeze(library)
 end
+globals.server = globals.redis
 
 -- The source of a library runs before there are requests: it finds nothing but what registers its
 -- functions. They run later and find all of the above, under the same names.
 local registering
 if host.registration then
   local redis = freeze(setmetatable(host.registration, missing))
-  registering = setmetatable({ redis = redis }, missing)
+  local server = freeze(setmetatable(host.server_registration, missing))
+  registering = setmetatable({ redis = redis, server = server }, missing)
 end
 local function show(registers)
   local seen = registers and registering or globals

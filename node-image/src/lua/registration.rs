@@ -46,6 +46,21 @@ pub fn table(lua: &Lua) -> mlua::Result<Table> {
     Ok(redis)
 }
 
+/// The same as `server`, with that name in its errors.
+pub(super) fn server_table(lua: &Lua) -> mlua::Result<Table> {
+    let register = lua.create_function(|lua, args| {
+        register_function(lua, args).map_err(|error| {
+            let text = api::error_text(&error)
+                .replace("redis.", "server.")
+                .replace("Library names", "Function names");
+            failure(text.trim_start_matches("ERR "))
+        })
+    })?;
+    let server = api::common(lua)?;
+    server.set("register_function", register)?;
+    Ok(server)
+}
+
 /// Functions can be registered from now on; their code goes into `kept`, under numbers from `next`
 /// on.
 pub fn begin(lua: &Lua, kept: &Table, next: u64) {

@@ -18,7 +18,6 @@ use holdfast_wire::resp::ReplyBuf;
 use mlua::{Function, Lua, Table, Value};
 
 use super::bulk;
-use super::runtime::LUA_BYTES_MAX;
 
 /// How deep a table may be nested in a reply.
 const DEPTH_MAX: usize = 1000;
@@ -26,10 +25,9 @@ const DEPTH_MAX: usize = 1000;
 /// The cost of a table, in values: it takes many lookups before it is written.
 const TABLE_COSTS: usize = 12;
 
-/// A reply's maximum cost, in values, and its maximum size. Tables with shared parts could expand
-/// without bound. A value without shared parts always fits, because it fitted in Lua's memory.
-const COSTS_MAX: usize = LUA_BYTES_MAX / 16;
-const REPLY_BYTES_MAX: usize = LUA_BYTES_MAX;
+/// The size of a Lua value. Tables with shared parts could expand forever, so a reply may have
+/// only as many values and bytes as fit in Lua's memory.
+const VALUE_BYTES: usize = 16;
 
 /// How deep a command's reply may be nested.
 const READ_DEPTH_MAX: usize = 64;
@@ -147,13 +145,13 @@ pub fn write(
     on_error: &mut dyn FnMut(&[u8], bool),
 ) -> mlua::Result<()> {
     let writer = Writer { lua, next: None, reply, resp3, on_error, costs: 0 };
-    write_within(writer, value, COSTS_MAX)
+    write_within(writer, value, bulk::bytes_max(lua) / VALUE_BYTES)
 }
 
 fn write_within(mut writer: Writer<'_>, value: Value, costs_max: usize) -> mlua::Result<()> {
     let mut open: Vec<Open> = Vec::new();
     let mut value = Some(value);
-    let end = writer.reply.len().saturating_add(REPLY_BYTES_MAX);
+    let end = writer.reply.len().saturating_add(bulk::bytes_max(writer.lua));
     while let Some(next) = value.take() {
         let inner = match next {
             Value::Table(_) if open.len() == DEPTH_MAX => {

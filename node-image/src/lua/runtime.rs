@@ -23,7 +23,7 @@ use super::registration::{self, Registered};
 use super::{api, bulk, libraries};
 use crate::messages::reply::CommandError;
 
-/// Memory that scripts may hold, all together.
+/// Memory that scripts may hold, all together, unless `holdfast-lua-memory-limit` is set.
 pub const LUA_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Instructions between two clock checks: usually far below a millisecond. But one instruction may
@@ -35,9 +35,6 @@ const SLOW_INSTRUCTIONS_PER_LOOK: u32 = 10;
 
 /// A longer gap between two clock checks marks the instructions as slow.
 const SLOW_AFTER: Duration = Duration::from_millis(100);
-
-/// If the state holds more than this after a script, a full garbage collection runs.
-const HELD_BYTES_MAX: usize = LUA_BYTES_MAX / 4;
 
 /// An incremental collection runs after this many scripts, unless the state is small enough for
 /// Lua's own pace, which lets memory double between collections.
@@ -132,7 +129,9 @@ impl Engine {
         libraries.set("redis", api::table(&lua, functions)?)?;
         if functions {
             host.set("registration", registration::table(&lua)?)?;
+            host.set("server_registration", registration::server_table(&lua)?)?;
         }
+        libraries.set("os", api::os_table(&lua)?)?;
         libraries::add(&lua, &libraries)?;
         host.set("libraries", libraries)?;
         host.set("text", libraries::text(&lua)?)?;
@@ -166,6 +165,14 @@ impl Engine {
             registered: Cell::new(0),
             lua,
         })
+    }
+
+    /// Sets the memory that the state may hold.
+    pub(crate) fn limit_memory(&self, bytes: usize) {
+        self.lua.set_app_data(bulk::BytesMax(bytes));
+        if let Err(error) = self.lua.set_memory_limit(bytes) {
+            tracing::warn!("failed to set the memory limit of Lua: {error}");
+        }
     }
 
     /// The state itself.
@@ -305,8 +312,8 @@ impl Engine {
     /// Collects a large script's garbage. Lua would wait until memory has doubled, and hit the
     /// limit first, so the next script would have no memory.
     fn give_back(&self) -> mlua::Result<()> {
-        let held = self.lua.used_memory();
-        if held > HELD_BYTES_MAX && held > self.kept_bytes.get() + HELD_BYTES_MAX / 4 {
+        let (held, limit) = (self.lua.used_memory(), bulk::bytes_max(&self.lua));
+        if held > limit / 4 && held > self.kept_bytes.get() + limit / 16 {
             self.lua.gc_collect()?;
             self.kept_bytes.set(self.lua.used_memory());
         }

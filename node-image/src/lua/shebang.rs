@@ -64,7 +64,7 @@ pub fn of_script(body: &[u8]) -> Result<Head, CommandError> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if engine != b"#!lua" {
         return Err(CommandError::text(format!(
-            "ERR Unexpected engine in script shebang: {}",
+            "ERR Could not find scripting engine for the shebang {}",
             text(engine)
         )));
     }
@@ -113,7 +113,7 @@ mod tests {
     fn what_is_not_understood_is_refused_by_name() {
         let error = |body: &[u8]| of_script(body).unwrap_err().as_str().to_owned();
         assert_eq!(error(b"#!lua"), "ERR Invalid script shebang");
-        assert_eq!(error(b"#!js\n"), "ERR Unexpected engine in script shebang: #!js");
+        assert_eq!(error(b"#!js\n"), "ERR Could not find scripting engine for the shebang #!js");
         assert_eq!(error(b"#!lua x=1\n"), "ERR Unknown lua shebang option: x=1");
         assert_eq!(error(b"#!lua flags=a\n"), "ERR Unexpected flag in script shebang: a");
     }

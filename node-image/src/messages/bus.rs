@@ -45,7 +45,7 @@ pub enum ToBus {
     Sleep(std::time::Duration),
     /// DEBUG MIGRATION-HOLD 4: nodes.conf is not written for this long.
     RestDisk(std::time::Duration),
-    /// The command thread's reply to [`FromBus::External`].
+    /// The command thread's reply to [`FromBus::External`] or [`FromBus::Zone`].
     ExternalSet {
         /// The connection that waits for it.
         connection: u64,
@@ -151,6 +151,13 @@ pub enum FromBus {
         question: u64,
         /// The slots to count.
         slots: SlotSet,
+    },
+    /// Sets `availability-zone`. Answered by [`ToBus::ExternalSet`].
+    Zone {
+        /// Its name.
+        zone: String,
+        /// The connection that waits.
+        connection: u64,
     },
     /// Sets this node's address for external clients, as requested on the control port. Answered by
     /// [`ToBus::ExternalSet`].

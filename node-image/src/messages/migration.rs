@@ -57,7 +57,8 @@ fn parse_start(words: &[&[u8]]) -> Result<MigrationCommand, String> {
     let mut parts: Vec<(SlotSet, NodeId)> = Vec::new();
     let mut rest = words;
     while let Some((word, behind)) = rest.split_first() {
-        if !word.eq_ignore_ascii_case(b"slotsrange") {
+        // valkey-cli 9.1.0 sends the keyword with a terminating zero byte.
+        if !word.strip_suffix(b"\0").unwrap_or(word).eq_ignore_ascii_case(b"slotsrange") {
             return Err(SYNTAX.to_owned());
         }
         let end = behind.iter().position(|word| word.eq_ignore_ascii_case(b"node"));

@@ -369,6 +369,16 @@ impl List {
         }
     }
 
+    /// Whether Redis would keep it in a single listpack.
+    pub(crate) fn fits_one_node(&self, limits: &Limits) -> bool {
+        let size = limits.list_max_listpack_size;
+        let mut nodes = self.nodes.iter();
+        (size < 0 || self.len <= size.max(1) as usize)
+            && nodes
+                .try_fold(node::node_bytes_max(size), |room, node| room.checked_sub(node.bytes()))
+                .is_some()
+    }
+
     /// How many nodes it has.
     pub fn node_count(&self) -> usize {
         self.nodes.len()

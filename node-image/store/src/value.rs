@@ -110,6 +110,14 @@ impl Value {
         }
     }
 
+    /// Like [`Value::encoding`], but a list within the size of one node is a `listpack`.
+    pub fn encoding_with(&self, limits: &crate::Limits) -> Encoding {
+        match self {
+            Self::List(list) if list.fits_one_node(limits) => Encoding::Listpack,
+            _ => self.encoding(),
+        }
+    }
+
     /// The encoding, as Redis 7.0 names it.
     pub fn encoding(&self) -> Encoding {
         match self {

@@ -184,7 +184,7 @@ fn slots_move_under_the_highest_write_rate_and_nothing_is_lost_or_counted_twice(
 #[test]
 fn nobody_waits_for_a_target_that_is_busy_when_the_slots_are_to_change_hands() {
     const BUSY: Duration = Duration::from_secs(3);
-    let script = "local function us() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
+    let script = "local function us() return redis.call('INFO', 'server'):match('time_usec:(%d+)') + 0 end \
                   local began = us() while us() < began + ARGV[1] do end return 1";
     let cluster = Cluster::create(3, 0, EXTRA);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);

@@ -71,8 +71,7 @@ fn a_primary_that_was_replaced_within_a_turn_does_not_acknowledge_what_it_wrote_
     until("leases are held", || (first.info("holdfast_lease") == "held").then_some(()));
     // The reply to a node's first write of all waits for the disk.
     assert_eq!(first.ask(&format!("SET {KEY} before")), "OK");
-    let script = "local function us() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
-                  local began = us() while us() < began + 1500000 do end return 1";
+    let script = "local began = os.clock() while os.clock() < began + 1.5 do end return 1";
     // The bus sleeps in the first part of the turn, and hears the others in the second.
     let requests = [
         request::encode(&["SET", KEY, "lost"]),

@@ -5,6 +5,7 @@
 mod arbiters;
 mod atomic_migration;
 mod client;
+mod client_state;
 mod external;
 mod failover;
 mod flushes;

@@ -122,11 +122,15 @@ fn a_snapshot_with_what_we_cannot_hold_ends_the_start_with_its_key() {
     let mut ours = Server::ours(root.path(), &[]);
     ours.kill();
     // A value of a module.
-    std::fs::write(dump(&ours), b"REDIS0010\xfe\x00\x07\x04tags\x81").unwrap();
+    std::fs::write(
+        dump(&ours),
+        b"REDIS0010\xfe\x00\x07\x04tags\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03",
+    )
+    .unwrap();
     ours.launch();
     assert_eq!(ours.exit_code(), Some(1));
     let log = ours.log();
-    assert!(log.contains("'tags'") && log.contains("value type: module"), "{log}");
+    assert!(log.contains("'tags'") && log.contains("value type: JSON"), "{log}");
 }
 
 #[test]

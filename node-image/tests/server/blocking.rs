@@ -95,3 +95,18 @@ fn a_waiter_that_is_unblocked_or_gone_takes_nothing() {
     assert_eq!(other.ask("RPUSH k x"), "1");
     assert_eq!(other.ask("LLEN k"), "1");
 }
+
+#[test]
+fn a_blocked_reader_claims_an_entry_once_it_is_idle_or_released() {
+    let node = Node::start(&[]);
+    let (mut client, mut reader) = (node.client(), node.client());
+    for line in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g first STREAMS s >"] {
+        client.ask(line);
+    }
+    let read = |idle_ms| format!("XREADGROUP GROUP g second BLOCK 0 CLAIM {idle_ms} STREAMS s >");
+    assert!(reader.ask(&read(300)).starts_with("[[s [[1-0 [f v] "));
+    reader.send(&read(9_999_999).split(' ').collect::<Vec<_>>());
+    eventually("it blocks", || info(&mut client, "blocked_clients") == "1");
+    assert_eq!(client.ask("XNACK s g FAIL IDS 1 1-0"), "1");
+    assert!(text(&reader.receive()).starts_with("[[s [[1-0 [f v] "));
+}

@@ -61,7 +61,7 @@ fn threads_that_are_wished_for_and_not_there_are_told_in_the_log() {
     // The socket's folder is missing, so that the start ends by itself.
     let wish = ["--port", "0", "--io-threads", "4", "--unixsocket", "/no/such/folder/socket"];
     let log = String::from_utf8(run_to_end(&wish).stdout).unwrap();
-    assert!(log.contains("io-threads 4 has no effect"), "{log}");
+    assert!(log.contains("io-threads has no effect"), "{log}");
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_renamed_command_is_found_by_its_new_name_only() {
         assert!(client.ask(line).starts_with("-ERR unknown command"), "{line}");
     }
     let from_script = client.call(&["EVAL", "return redis.call('keys','*')", "0"]);
-    assert!(crate::harness::text(&from_script).contains("Unknown Redis command"));
+    assert!(crate::harness::text(&from_script).contains("Unknown command"));
     assert_eq!(client.ask("CONFIG REWRITE"), "OK");
     assert_eq!(client.ask("WIPE"), "OK");
     assert_eq!(client.ask("SET l 1"), "OK");

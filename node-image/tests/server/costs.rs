@@ -170,3 +170,15 @@ fn a_pattern_with_a_hash_tag_visits_only_the_slot_of_the_tag() {
     });
     assert!(tagged * 4 < all, "KEYS: {tagged} ns with the tag first, {all} ns otherwise");
 }
+
+#[test]
+fn loading_a_library_does_not_depend_on_the_number_of_libraries() {
+    let node = Node::start(&[]);
+    let growth = growth(&mut node.client(), |client, size| {
+        for n in size..size + size / 5 {
+            let code = format!("#!lua name=l{n}\nredis.register_function('f{n}', function() end)");
+            assert_eq!(text(&client.call(&["FUNCTION", "LOAD", &code])), format!("l{n}"));
+        }
+    });
+    assert!(growth < 35, "ten times the libraries cost {growth} times as much");
+}

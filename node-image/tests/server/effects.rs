@@ -111,7 +111,7 @@ fn what_a_command_came_to_is_told_and_not_how() {
         ("RPUSH l a b c d", vec!["RPUSH l a b c d"]),
         ("LMPOP 2 none l LEFT COUNT 2", vec!["LPOP l 2"]),
         ("BLPOP none l 0", vec!["LPOP l"]),
-        ("BLMOVE l m LEFT RIGHT 0", vec!["LMOVE l m LEFT RIGHT"]),
+        ("BLMOVE l m LEFT RIGHT 0", vec!["LMOVE l m left right"]),
         ("RPUSH l x", vec!["RPUSH l x"]),
         ("BRPOPLPUSH l m 0", vec!["RPOPLPUSH l m"]),
         ("EXPIRE m -1", vec!["DEL m"]),
@@ -256,4 +256,13 @@ fn strings_set_under_a_condition_are_told_in_words_that_redis_knows() {
     ] {
         assert_eq!(recorded.effects(request).join("; "), effect, "{request}");
     }
+}
+
+#[test]
+fn a_trim_is_logged_with_a_threshold_that_has_the_same_result_everywhere() {
+    let mut node = Recorded::start();
+    node.effects("XADD s 1 f v\nXADD s 2 f v\nXADD s 3 f v\nXGROUP CREATE s g 1");
+    assert_eq!(node.effects("XTRIM s MAXLEN 0 ACKED"), ["XTRIM s MINID 1-1 ACKED"]);
+    assert_eq!(node.effects("XADD s MAXLEN ~ 0 ACKED 4 f v"), ["XADD s MINID = 0-1 ACKED 4 f v"]);
+    assert_eq!(node.effects("XTRIM s MINID ~ 9"), ["XTRIM s MINID = 9-0"]);
 }

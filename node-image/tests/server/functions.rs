@@ -135,7 +135,7 @@ fn a_caller_needs_the_rights_for_what_the_function_does() {
     assert_eq!(caller.ask("FCALL f 0 get read:1"), "nil");
     for line in ["FCALL f 0 get other", "FCALL f 0 set read:1 v", "FCALL f 0 del mine:1"] {
         let said = caller.ask(line);
-        assert!(said.contains("The user executing the script can't"), "{line}: {said}");
+        assert!(said.contains("ACL failure in script"), "{line}: {said}");
     }
     assert!(caller.ask("FCALL f 1 other get mine:1").starts_with("-NOPERM"));
     assert!(caller.ask("FUNCTION LIST").starts_with("-NOPERM"));

@@ -182,7 +182,7 @@ fn scripts_ask_for_rights_and_never_run_scripts() {
     assert_eq!(may("'set', 'yy', 1"), "nil");
     assert_eq!(may("'hset', 'xx', 'f', 1"), "nil");
     let said = text(&client.call(&["EVAL", "return redis.call('get', 'xx')", "0"]));
-    assert!(said.contains("can't run this command"), "{said}");
+    assert!(said.contains("no permissions to run the 'get' command"), "{said}");
 }
 
 /// Words of the language in any order, and bytes in any order.
@@ -409,4 +409,15 @@ fn a_script_that_stands_in_the_debugger_ends_by_an_order_or_with_its_client() {
         }
         eventually("it has ended", || other.ask("PING") == "PONG");
     }
+}
+
+#[test]
+fn the_memory_limit_can_change_at_run_time() {
+    let node = Node::start(&[]);
+    let mut client = node.client();
+    let script =
+        "local s, t = string.rep('x', 2^20), {} for i = 1, 300 do t[i] = i .. s end return #t";
+    assert!(text(&client.call(&["EVAL", script, "0"])).contains("memory"));
+    assert_eq!(client.ask("CONFIG SET holdfast-lua-memory-limit 512mb"), "OK");
+    assert_eq!(text(&client.call(&["EVAL", script, "0"])), "300");
 }

@@ -131,3 +131,30 @@ fn fields_reach_a_replica_with_their_expiry_and_go_there_when_the_primary_says_s
     eventually("it is back", || there.ask("HGET h gone") == "5");
     assert_eq!(there.ask("HTTL h FIELDS 1 gone"), "[-1]");
 }
+
+#[test]
+fn a_user_reaches_only_the_databases_of_its_rule() {
+    let node = Node::start(&[]);
+    let mut client = node.client();
+    client.ask("ACL SETUSER u on nopass ~* +@all db=1,2");
+    assert_eq!(client.ask("AUTH u any"), "OK");
+    assert!(client.ask("GET k").starts_with("-NOPERM"), "a connection starts in database 0");
+    assert_eq!(
+        ["SELECT 1", "SET k v", "COPY k k DB 2"].map(|line| client.ask(line)),
+        ["OK", "OK", "1"]
+    );
+    for line in ["SELECT 0", "MOVE k 3", "COPY k k DB 3", "SWAPDB 1 3", "FLUSHALL"] {
+        assert!(client.ask(line).starts_with("-NOPERM"), "{line}");
+    }
+    assert!(client.ask("EVAL redis.call('select',3) 0").contains("ACL failure"));
+}
+
+#[test]
+fn an_older_replica_is_refused_only_while_a_stream_needs_a_format_of_redis_8() {
+    let node = Node::start(&["--repl-diskless-sync-delay", "0"]);
+    let mut client = node.client();
+    client.ask("XADD s IDMP producer message * f v");
+    assert!(sync_as(&node, "9.1.0").starts_with("-ERR commands or formats of Redis 8"));
+    client.ask("DEL s");
+    assert!(sync_as(&node, "9.1.0").starts_with("FULLRESYNC"));
+}

@@ -139,6 +139,9 @@ pub struct NodeState {
     pub hostname: String,
     /// `external-address`, empty when there is none; absent from nodes that do not support it.
     pub external: Option<String>,
+    /// `availability-zone`; absent from nodes of 0.1.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// Who votes in its view; absent from nodes that do not support arbiters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub voting: Option<VotingState>,

@@ -85,6 +85,7 @@ impl Step {
                      {evidence}"
                 )
             }
+            Self::SetZone { on, zone } => write!(f, "set the zone of {on} to {zone}"),
             Self::TellExternal { on, address } => match address.as_str() {
                 "" => write!(f, "clear the external address of {on}"),
                 address => write!(f, "set the external address of {on} to {address}"),

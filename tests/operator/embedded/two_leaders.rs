@@ -32,7 +32,7 @@ const FORMER: [Step; 8] =
 const LATER: [Step; 8] = [Acquire, Look, Fence(0), Order(0), Look, Fence(1), Order(1), Order(0)];
 
 /// Every command that the operator sends. `ID` stands for a node ID.
-const ORDERS: [&str; 15] = [
+const ORDERS: [&str; 16] = [
     "CLUSTER MEET 127.0.0.1 1 2",
     "CLUSTER FORGET ID",
     "CLUSTER SET-CONFIG-EPOCH 1",
@@ -47,6 +47,7 @@ const ORDERS: [&str; 15] = [
     "CLUSTER CANCELSLOTMIGRATIONS",
     "HOLDFAST DEAD ID 11111111111111111111111111111111 1",
     "HOLDFAST EXTERNAL -",
+    "HOLDFAST ZONE a",
     "HOLDFAST ADOPT ID",
 ];
 

@@ -1,6 +1,7 @@
 //! `docs/reference/directives.md`, generated from the table of directives.
 
-use holdfast::api::directives::why_owned;
+use holdfast::api::directives::{NEWER, why_owned};
+use holdfast_directives::foreign::{FOREIGN, FOREIGN_EVENTS, Foreign, SUBSTITUTES};
 use holdfast_directives::{Directive, Kind, TABLE, When};
 
 use crate::files::{assert_fresh, page, read};
@@ -26,10 +27,11 @@ The configuration file also accepts these lines:
 | Line | Meaning |
 |---|---|
 | `include PATH` | Reads another file. The path may contain wildcards. |
+| `#holdfast-if-known NAME VALUE` | Sets a directive, unless this node version lacks it. |
 | `user NAME RULE ...` | Defines an ACL user, with the rules of `ACL SETUSER`. |
 | `rename-command NAME NEW` | Renames a command. An empty new name disables it. |
 
-`spec.config` takes none of these three.";
+`spec.config` takes none of these.";
 
 const COLUMNS: &str = "| Name | Alias | Type | Default | Run time | `spec.config` | Description |\n\
                        |---|---|---|---|---|---|---|\n";
@@ -74,20 +76,44 @@ fn row(directive: &Directive) -> String {
     format!("| `{name}` | {alias} | {kind} | {default} | {when} | {in_spec} | {doc} |\n")
 }
 
+fn foreign_sections() -> String {
+    let directives = FOREIGN.iter().map(|Foreign { names, only, why }| {
+        let only = only.map_or("any".to_owned(), |value| format!("only `{value:?}`"));
+        format!("| `{}` | {only} | {why} |\n", names.replace(' ', "`, `"))
+    });
+    let values = SUBSTITUTES.iter().map(|(name, value, used)| {
+        format!("| `{}` | `{value}` | `{used}` |\n", TABLE[*name as usize].name)
+    });
+    format!(
+        "## Other directives of Redis and Valkey\n\n\
+         These have no effect either, and `CONFIG GET` and `spec.config` lack them. A value\n\
+         that would be unsafe to ignore is refused.\n\n\
+         | Names | Accepted values | Reason |\n|---|---|---|\n{}\n\
+         ## Substituted values\n\n\
+         The node logs a warning and uses the nearest value. `spec.config` does not take these.\n\n\
+         | Name | Value | Used instead |\n|---|---|---|\n{}\
+         | `list-max-listpack-size` | below `-5` | `-5` |\n\
+         | `notify-keyspace-events` | the classes `{FOREIGN_EVENTS}` | the remaining classes |\n",
+        directives.collect::<String>(),
+        values.collect::<String>()
+    )
+}
+
 fn document() -> String {
     let mut directives: Vec<&Directive> = TABLE.iter().collect();
     directives.sort_by_key(|directive| directive.name);
     let rows = |ignored: bool| -> String {
-        let is_wanted = |directive: &&Directive| directive.doc.starts_with("Ignored") == ignored;
+        let is_wanted = |directive: &&Directive| directive.why_ignored().is_some() == ignored;
         directives.iter().copied().filter(is_wanted).map(row).collect()
     };
     format!(
         "{}\n## Directives\n\n{COLUMNS}{}\n## Ignored directives\n\n\
-         These are accepted so that an existing Redis configuration loads. They have no effect.\n\n\
-         {COLUMNS}{}",
+         These are accepted so that an existing configuration loads. They have no effect, and\n\
+         the node logs one line for each that is set.\n\n{COLUMNS}{}\n{}",
         page("Node directives", "the table of directives", INTRODUCTION),
         rows(false),
-        rows(true)
+        rows(true),
+        foreign_sections()
     )
 }
 
@@ -101,7 +127,7 @@ fn the_page_of_directives_is_fresh() {
 fn every_directive_is_owned_or_known_to_the_oldest_nodes() {
     let released = read("tests/compat/release/0.1.0/directives.txt");
     let is_known = |name: &str| released.lines().any(|line| line.split(' ').next() == Some(name));
-    let names = TABLE.iter().map(|directive| directive.name);
+    let names = TABLE.iter().map(|directive| directive.name).filter(|name| !NEWER.contains(name));
     let new: Vec<_> = names.filter(|name| why_owned(name).is_none() && !is_known(name)).collect();
-    assert!(new.is_empty(), "add {new:?} to OWNED in src/api/directives.rs");
+    assert!(new.is_empty(), "add {new:?} to OWNED or NEWER in src/api/directives.rs");
 }

@@ -124,6 +124,20 @@ fn a_replica_moves_to_an_unused_zone() {
 }
 
 #[test]
+fn every_node_learns_its_zone_also_after_its_pod_is_replaced() {
+    let mut run = Run::crowded(json!({"shards": 3}), |world| zones(world, &["a", "b", "c"]));
+    run.pass(60, 5);
+    assert!(!run.deleted.is_empty());
+    for (machine, zone) in &run.world.zones {
+        let pods = run.pods_on(machine);
+        assert!(!pods.is_empty());
+        for pod in pods {
+            assert!(run.world.nodes.values().any(|node| node.pod == pod && node.zone == *zone));
+        }
+    }
+}
+
+#[test]
 fn attempts_are_bounded_across_operator_restarts_until_the_user_asks_again() {
     let mut run = Run::crowded(json!({"shards": 3}), |_| ());
     run.world.scheduler.full.insert(LOST.to_owned());

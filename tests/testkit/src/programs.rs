@@ -24,11 +24,7 @@ pub fn on_path(name: &str, package: &str) -> PathBuf {
 /// `valkey-server` 8 or 9: `HOLDFAST_VALKEY8` or `HOLDFAST_VALKEY9`, or else the fetched one.
 pub fn valkey(major: u8) -> PathBuf {
     let variable = format!("HOLDFAST_VALKEY{major}");
-    let fetched = || {
-        let home = || env::home_dir().unwrap_or_default().join(".cache/holdfast");
-        let cache = env::var_os("HOLDFAST_CACHE").map_or_else(home, PathBuf::from);
-        cache.join(format!("suites/valkey-{major}-bin/valkey-server"))
-    };
+    let fetched = || fetched().join(format!("valkey-{major}-bin/valkey-server"));
     let program = env::var_os(&variable).map_or_else(fetched, PathBuf::from);
     assert!(
         program.is_file(),
@@ -37,4 +33,17 @@ pub fn valkey(major: u8) -> PathBuf {
         program.display()
     );
     program
+}
+
+/// A program of a release such as `redis-8.8.0`.
+pub fn of_release(release: &str, name: &str) -> PathBuf {
+    let program = fetched().join(release).join("bin").join(name);
+    assert!(program.is_file(), "this test needs {name}: run `tests/compat/suites/fetch {release}`");
+    program
+}
+
+/// Where `tests/compat/suites/fetch` keeps its downloads.
+pub fn fetched() -> PathBuf {
+    let home = || env::home_dir().unwrap_or_default().join(".cache/holdfast");
+    env::var_os("HOLDFAST_CACHE").map_or_else(home, PathBuf::from).join("suites")
 }

@@ -42,6 +42,8 @@ pub(crate) enum ControlCommand {
         /// The configuration epoch that the operator saw.
         config_epoch: u64,
     },
+    /// `HOLDFAST ZONE name`: sets `availability-zone`.
+    Zone(String),
     /// `HOLDFAST EXTERNAL host:port own-port`: the node's address for external clients, and the
     /// local port on which they arrive. `HOLDFAST EXTERNAL -` removes it.
     External {
@@ -89,6 +91,7 @@ impl ControlCommand {
             | Self::Migration(migration::MigrationCommand::List) => false,
             Self::Dead { .. }
             | Self::External { .. }
+            | Self::Zone(_)
             | Self::Migration(_)
             | Self::MoveKeys { .. } => true,
             Self::Cluster(command) => !matches!(
@@ -166,6 +169,10 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
             ClusterCommand::Supersede(node_id(id)?),
         ))),
         (b"voters", ids) => voters(ids).map(ControlRequest::Order),
+        (b"zone", [zone]) => Ok(ControlRequest::Order(ControlCommand::Zone(
+            String::from_utf8_lossy(zone).into_owned(),
+        ))),
+        (b"zone", _) => Err(arity("holdfast|zone")),
         (b"external", [b"-"]) => {
             Ok(ControlRequest::Order(ControlCommand::External { address: String::new(), port: 0 }))
         }
@@ -278,6 +285,7 @@ mod tests {
             "HOLDFAST SETSLOTS STABLE 0 5".to_owned(),
             format!("HOLDFAST SETSLOTS IMPORTING {id} 0 5 9 9"),
             format!("HOLDFAST MOVEKEYS {id} 0 5"),
+            "HOLDFAST ZONE a".to_owned(),
             "HOLDFAST EXTERNAL cache-0-0.example.com:30001 6381".to_owned(),
         ] {
             assert_eq!(read(&line), Ok(true), "{line}");

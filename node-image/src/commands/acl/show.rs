@@ -33,7 +33,8 @@ pub(super) fn getuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comm
         return Ok(Outcome::Done);
     };
     let reply = &mut *ctx.reply;
-    reply.map(6);
+    let fields = |selector: &Selector| 3 + usize::from(selector.shown_databases().is_some());
+    reply.map(3 + fields(user.root()));
     reply.bulk_str("flags");
     let flags = user.flags();
     reply.set(flags.len());
@@ -45,7 +46,7 @@ pub(super) fn getuser(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comm
     reply.bulk_str("selectors");
     reply.array(user.more().len());
     for selector in user.more() {
-        reply.map(3);
+        reply.map(fields(selector));
         write_selector(reply, selector);
     }
     Ok(Outcome::Done)
@@ -58,6 +59,10 @@ fn write_selector(reply: &mut ReplyBuf, selector: &Selector) {
     reply.bulk(&selector.shown_keys());
     reply.bulk_str("channels");
     reply.bulk(&selector.shown_channels());
+    if let Some(databases) = selector.shown_databases() {
+        reply.bulk_str("databases");
+        reply.bulk_str(&databases);
+    }
 }
 
 pub(super) fn cat(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
@@ -99,16 +104,16 @@ pub(super) fn log(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandE
         }
         _ => return Err(unknown_form(args)),
     };
-    let entries = ctx.core.acl.log.entries();
+    let entries = ctx.core.acl.log.identified();
     ctx.reply.array(shown.min(entries.len()));
-    for entry in entries.take(shown) {
-        write_entry(ctx.reply, entry, ctx.now_ms);
+    for (identity, entry) in entries.take(shown) {
+        write_entry(ctx.reply, entry, (identity.id, identity.created_ms), ctx.now_ms);
     }
     Ok(Outcome::Done)
 }
 
-fn write_entry(reply: &mut ReplyBuf, entry: &Entry, now_ms: i64) {
-    reply.map(7);
+fn write_entry(reply: &mut ReplyBuf, entry: &Entry, (id, created_ms): (i64, i64), now_ms: i64) {
+    reply.map(10);
     reply.bulk_str("count");
     reply.integer(entry.count as i64);
     reply.bulk_str("reason");
@@ -123,4 +128,12 @@ fn write_entry(reply: &mut ReplyBuf, entry: &Entry, now_ms: i64) {
     reply.double((now_ms - entry.at_ms) as f64 / 1000.0);
     reply.bulk_str("client-info");
     reply.bulk_str(&entry.client);
+    for (name, number) in [
+        ("entry-id", id),
+        ("timestamp-created", created_ms),
+        ("timestamp-last-updated", entry.at_ms),
+    ] {
+        reply.bulk_str(name);
+        reply.integer(number);
+    }
 }

@@ -86,35 +86,6 @@ impl Filter {
         Self { tests: vec![(Test::Address(address.to_vec()), true)], skips_me: None }
     }
 
-    /// Negative IDs match no client, but are not an error.
-    pub(super) fn by_serials(serials: &[i64]) -> Self {
-        let possible = serials.iter().filter_map(|serial| u64::try_from(*serial).ok()).collect();
-        Self { tests: vec![(Test::Serial(possible), true)], skips_me: None }
-    }
-
-    /// True if the argument is the name of an option.
-    pub(super) fn has_option(word: &[u8]) -> bool {
-        const NAMES: [&[u8]; 15] = [
-            b"id",
-            b"addr",
-            b"laddr",
-            b"type",
-            b"user",
-            b"skipme",
-            b"maxage",
-            b"flags",
-            b"name",
-            b"idle",
-            b"lib-name",
-            b"lib-ver",
-            b"db",
-            b"capa",
-            b"ip",
-        ];
-        let lower = word.to_ascii_lowercase();
-        NAMES.contains(&lower.strip_prefix(b"not-").unwrap_or(&lower))
-    }
-
     /// Reads options in pairs; only ID has several values.
     pub(super) fn parse(core: &Core, words: &[&[u8]]) -> Result<Self, CommandError> {
         let mut filter = Self::default();
@@ -230,7 +201,7 @@ fn test(core: &Core, name: &[u8], value: &[u8]) -> Result<Test, CommandError> {
 }
 
 fn serial(value: &[u8]) -> Result<u64, CommandError> {
-    let serial = parse_i64(value).and_then(|serial| u64::try_from(serial).ok());
+    let serial = u64::try_from(parse_i64(value).ok_or(CommandError::SYNTAX)?).ok();
     let wrong = CommandError::new("ERR client-id should be greater than 0");
     serial.filter(|serial| *serial > 0).ok_or(wrong)
 }

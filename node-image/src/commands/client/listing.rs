@@ -1,9 +1,6 @@
 //! CLIENT LIST, INFO and KILL.
 
-use holdfast_store::number::parse_i64;
-
 use super::filter::Filter;
-use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx, Outcome};
 use crate::engine::clients::description::describe;
 use crate::engine::clients::{Client, ClientId};
@@ -55,19 +52,7 @@ fn end(ctx: &mut Ctx<'_>, targets: &[ClientId]) {
 
 pub(super) fn list(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let options = args.get(2..).unwrap_or_default();
-    let filter = match options {
-        // Redis 7.0's form with several IDs has its own error message for an invalid one.
-        [option, serials @ ..] if is_word(option, "ID") && !serials.is_empty() => {
-            match serials.iter().map(|text| parse_i64(text)).collect::<Option<Vec<i64>>>() {
-                Some(serials) => Filter::by_serials(&serials),
-                None if serials.iter().skip(1).any(|word| Filter::has_option(word)) => {
-                    Filter::parse(ctx.core, options)?
-                }
-                None => return Err(CommandError::new("ERR Invalid client ID")),
-            }
-        }
-        _ => Filter::parse(ctx.core, options)?,
-    };
+    let filter = Filter::parse(ctx.core, options)?;
     let mut text = String::new();
     let skipped = (filter.skips_me == Some(true)).then_some(ctx.client);
     let wanted = |client: &&Client| skipped != Some(client.id) && filter.takes(ctx.core, client);

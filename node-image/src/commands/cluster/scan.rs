@@ -36,9 +36,9 @@ struct At {
     place: u64,
 }
 
-/// Identifies this process's hash table order. Cursors from another process restart their slot.
-fn order(core: &Core) -> &str {
-    core.shared.run_id.get(..8).unwrap_or_default()
+/// Identifies this node's hash table order. Cursors with another order restart their slot.
+fn order(core: &Core) -> String {
+    format!("{:08x}", crate::commands::cursor::order(core))
 }
 
 fn read_cursor(text: &[u8], order: &str) -> Option<At> {
@@ -76,7 +76,7 @@ pub(super) fn cluster_scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome,
         write(ctx, "0", Some(first), &[]);
         return Ok(Outcome::Done);
     }
-    let order = order(ctx.core).to_owned();
+    let order = order(ctx.core);
     let mut at = read_cursor(cursor, &order).ok_or(INVALID)?;
     if only.is_some_and(|only| only != at.slot) {
         return Err(CommandError::new("ERR Cursor slot mismatch with SLOT argument"));

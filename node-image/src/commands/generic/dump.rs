@@ -5,6 +5,7 @@ use holdfast_store::rdb::{Problem, RdbError, dump_payload, restore_payload, with
 
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
+use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::Feature;
@@ -117,7 +118,7 @@ pub(super) fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if at_ms.is_some_and(|at_ms| at_ms <= ctx.now_ms) && !ctx.is_replay() {
         if existed {
             ctx.touched(key);
-            ctx.effect(&[&b"DEL"[..], key]);
+            ctx.effect_removal(key, Name::LazyfreeLazyServerDel);
             ctx.notify(EventClass::Generic, "del", key);
         }
         ctx.reply.ok();

@@ -4,14 +4,15 @@
 //! examines up to ten times as many. In cluster mode, a pattern such as `{tag}*` confines SCAN and
 //! KEYS to the slot of its tag.
 
-use holdfast_store::number::parse_u64;
 use holdfast_store::{KeyView, glob};
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::Slot;
 
 use crate::commands::parse::{integer, is_word};
-use crate::commands::{CommandError, Ctx};
+use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE};
+
+const TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
 
 /// The options of SCAN, HSCAN, SSCAN and ZSCAN.
 pub(in crate::commands) struct ScanOptions<'a> {
@@ -24,22 +25,6 @@ pub(in crate::commands) struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    /// Parses a cursor as the C library does: an empty string is 0, and a sign is allowed.
-    pub(in crate::commands) fn parse_cursor(arg: &[u8]) -> Result<u64, CommandError> {
-        let (negative, digits) = match arg {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            _ => (false, arg),
-        };
-        let zeros = digits.iter().take_while(|byte| **byte == b'0').count();
-        let number = match digits.get(zeros..).unwrap_or_default() {
-            b"" if arg.is_empty() || zeros > 0 => Some(0),
-            significant => parse_u64(significant),
-        };
-        let number = number.ok_or(CommandError::new("ERR invalid cursor"))?;
-        Ok(if negative { number.wrapping_neg() } else { number })
-    }
-
     /// The options from argument `first` on.
     pub(in crate::commands) fn parse(
         args: &'a [&'a [u8]],
@@ -58,6 +43,10 @@ impl<'a> ScanOptions<'a> {
             } else if is_word(word, "MATCH") {
                 options.pattern = (*argument != b"*").then_some(argument);
             } else if is_word(word, "TYPE") && may_name_type {
+                if !TYPES.iter().any(|name| is_word(argument, name)) {
+                    let name = String::from_utf8_lossy(argument);
+                    return Err(CommandError::text(format!("ERR unknown type name '{name:.128}'")));
+                }
                 options.type_name = Some(argument);
             } else {
                 return Err(CommandError::SYNTAX);
@@ -161,7 +150,7 @@ pub(in crate::commands) fn look_at_keys(
 
 /// `SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]`
 pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let mut cursor = ScanOptions::parse_cursor(args[1])?;
+    let mut cursor = cursor::parse(ctx.core, args[1])?;
     let options = ScanOptions::parse(args, 2, true)?;
     let mut expired: Vec<Vec<u8>> = Vec::new();
     let slot = options.slot().filter(|_| ctx.core.is_cluster());
@@ -181,7 +170,7 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     for key in &expired {
         ctx.keys().contains(key);
     }
-    write_head(ctx.reply, cursor, ends.len());
+    write_head(ctx.reply, cursor::at(ctx.core, cursor), ends.len());
     let mut start = 0;
     for end in ends {
         ctx.reply.bulk(&names[start..end]);

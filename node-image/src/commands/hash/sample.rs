@@ -7,7 +7,7 @@ use holdfast_wire::resp::ReplyBuf;
 use crate::commands::generic::scan::{ScanOptions, write_scan};
 use crate::commands::parse::{integer, is_word};
 use crate::commands::sample::distinct;
-use crate::commands::{CommandError, Ctx};
+use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
 
 type Pair<'a> = (Text<'a>, Text<'a>);
@@ -93,7 +93,7 @@ fn write(reply: &mut ReplyBuf, (field, value): Pair<'_>, with_values: bool) {
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]`
 pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let cursor = ScanOptions::parse_cursor(args[2])?;
+    let cursor = cursor::parse(ctx.core, args[2])?;
     let mut keys = ctx.keys();
     let Some(hash) = keys.hash(args[1])? else {
         // Redis looks at the key before it looks at the options.
@@ -111,6 +111,6 @@ pub(super) fn hscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             }
         })
     });
-    write_scan(ctx.reply, cursor, &found);
+    write_scan(ctx.reply, cursor::at(ctx.core, cursor), &found);
     DONE
 }

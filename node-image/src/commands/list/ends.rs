@@ -208,7 +208,7 @@ pub(in crate::commands) fn move_element(
     }
     ctx.touched(source);
     ctx.touched(target);
-    let word = |end| if end == End::Left { &b"LEFT"[..] } else { b"RIGHT" };
+    let word = |end| if end == End::Left { &b"left"[..] } else { b"right" };
     if ctx.command.name.ends_with("rpoplpush") {
         ctx.effect(&[&b"RPOPLPUSH"[..], source, target]);
     } else {

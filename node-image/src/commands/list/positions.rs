@@ -149,8 +149,13 @@ impl Search {
                     return Err(CommandError::new(RANK));
                 }
                 search.from = if rank < 0 { End::Right } else { End::Left };
-                // `i64::MIN` cannot be negated. Redis 7.0 treats it as the last match.
-                search.skipped = rank.checked_neg().map_or(0, |_| rank.unsigned_abs() - 1) as usize;
+                let range = || {
+                    CommandError::text(format!(
+                        "ERR value is out of range, value must between -{0} and {0}",
+                        i64::MAX
+                    ))
+                };
+                search.skipped = (rank.checked_abs().ok_or_else(range)? - 1) as usize;
             } else if is_word(word, "COUNT") {
                 search.count = Some(positive(number, "ERR COUNT can't be negative")?);
             } else if is_word(word, "MAXLEN") {

@@ -85,38 +85,27 @@ fn the_table_of_commands_in_the_docs_is_fresh() {
     assert!(kept == fresh, "docs/reference/commands.md is stale; {hint}");
 }
 
-/// The version of Redis whose commands are compared with.
-const COMPARED: (u32, u32) = (7, 0);
+const INTRODUCTION: &str = "\
+They are the union of the commands and options of Redis 8.8 and Valkey 9.1, except for the
+[unsupported](#unsupported) ones. *Since* is the version that introduced a command.
 
-fn is_in_redis_7_0(name: &str, since: &str) -> bool {
-    let mut numbers = since.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    !is_ours(name) && version <= COMPARED
-}
+**Differs** marks a known difference from either server. In addition:
 
-fn is_ours(name: &str) -> bool {
-    name == "holdfast" || name.starts_with("holdfast|")
-}
+- Where the servers word an error differently, the node uses one of their texts or Redis 7.0's.
+- `XGROUP` stores `ENTRIESREAD` as given, like Valkey. Redis 8.8 caps it at `entries-added`.
+- `RESTORE` refuses a payload with a checksum of zero, like Valkey.
+- Scores and coordinates may be printed with more digits. They parse to the same numbers.
+- Keyspace notifications lack the [classes that Redis 8 added](directives.md#substituted-values).
+";
 
 /// One line of the table.
 fn row(name: &str, since: &str, page: &Page, sentence: &str) -> String {
-    let here = match (page.missing, page.differs) {
-        (Some(_), _) => "no",
-        (_, Some(_)) => "differs",
-        _ => "yes",
-    };
-    let redis = if is_in_redis_7_0(name, since) { here } else { "–" };
-    let valkey = if is_ours(name) { "–" } else { here };
-    let since = if is_ours(name) { "–" } else { since };
+    let since = if name.starts_with("holdfast") { "–" } else { since };
     let arguments = syntax::shown(&page.arguments);
     let asked = format!("{} {arguments}", name.to_uppercase().replace('|', " "));
-    let note = match (page.missing, page.differs) {
-        (Some((_, reason)), _) => reason.to_owned(),
-        (_, Some(how)) => format!("{sentence} **Differs:** {how}"),
-        _ => sentence.to_owned(),
-    };
+    let note = page.differs.map(|how| format!(" **Differs:** {how}")).unwrap_or_default();
     let asked = asked.trim_end().replace('|', "\\|");
-    format!("| `{asked}` | {since} | {redis} | {valkey} | {note} |\n")
+    format!("| `{asked}` | {since} | {sentence}{note} |\n")
 }
 
 fn document() -> String {
@@ -133,25 +122,12 @@ fn document() -> String {
         let line = row(&name, command.since, page(command), command.summary);
         add(command.group, name, line);
     }
-    let mut missing = Vec::new();
-    for (name, page) in PAGES.iter() {
-        if let Some((since, _)) = page.missing {
-            missing.push((name.to_string(), row(name, since, page, "")));
-        }
-    }
     let subcommands = everything().filter(|c| !c.container.is_empty()).count();
     let mut text = format!(
         "<!-- Generated from the command table and manual.txt. Do not edit; run\n     \
          UPDATE_EXPECT=1 cargo test -p holdfast-node --lib manual -->\n\n\
          # Commands\n\n\
-         The node implements {} commands and {subcommands} subcommands. *Since* is the version of \
-         Redis or Valkey that introduced a command. The next two columns compare the node with \
-         those servers:\n\n\
-         | Value | Meaning |\n|---|---|\n\
-         | yes | The node behaves the same. |\n\
-         | differs | The description states the difference. |\n\
-         | no | The node does not support the command; see [Unsupported](#unsupported). |\n\
-         | – | That server does not have the command. |\n",
+         The node implements {} commands and {subcommands} subcommands.\n{INTRODUCTION}",
         table::all().len()
     );
     groups.sort_by_key(|(group, _)| group.name());
@@ -160,12 +136,15 @@ fn document() -> String {
         text.push_str(&heading(group.name()));
         text.extend(rows.into_iter().map(|(_, row)| row));
     }
-    text.push_str(&heading("Unsupported"));
-    text.extend(missing.into_iter().map(|(_, row)| row));
+    text.push_str("\n## Unsupported\n\n| Commands | Reason or alternative |\n|---|---|\n");
+    for (names, why) in crate::engine::acl::absent::COMMANDS {
+        let names = names.to_uppercase().replace(' ', "`, `").replace('|', " ");
+        text.push_str(&format!("| `{names}` | {why} |\n"));
+    }
     text
 }
 
 fn heading(name: &str) -> String {
-    let columns = "| Command | Since | Redis 7.0 | Valkey 9 | Description |\n|---|---|---|---|---|";
+    let columns = "| Command | Since | Description |\n|---|---|---|";
     format!("\n## {name}\n\n{columns}\n")
 }

@@ -3,8 +3,8 @@
 use holdfast_store::Limits;
 use holdfast_store::set::Set;
 
-use crate::commands::Ctx;
 use crate::commands::generic::scan::{ScanOptions, write_scan};
+use crate::commands::{Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
@@ -100,7 +100,7 @@ pub(super) fn smembers(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT n]`
 pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let cursor = ScanOptions::parse_cursor(args[2])?;
+    let cursor = cursor::parse(ctx.core, args[2])?;
     let mut keys = ctx.keys();
     let Some(set) = keys.set_of(args[1])? else {
         // Redis looks at the key before it looks at the options.
@@ -115,6 +115,6 @@ pub(super) fn sscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             }
         })
     });
-    write_scan(ctx.reply, cursor, &found);
+    write_scan(ctx.reply, cursor::at(ctx.core, cursor), &found);
     DONE
 }

@@ -6,6 +6,7 @@ use holdfast_store::set::Set;
 use crate::commands::parse::count;
 use crate::commands::sample::{distinct, wished};
 use crate::commands::{CommandError, Ctx};
+use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 
@@ -73,7 +74,7 @@ fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
     set.into_iter().flat_map(Set::iter).for_each(|member| reply.bulk(&member));
     keys.remove(key);
     ctx.touched(key);
-    ctx.effect(&[&b"DEL"[..], key]);
+    ctx.effect_removal(key, Name::LazyfreeLazyServerDel);
     ctx.notify(EventClass::Set, "spop", key);
     ctx.notify_if_gone(key);
     DONE

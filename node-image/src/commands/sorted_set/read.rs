@@ -7,7 +7,7 @@ use holdfast_wire::resp::ReplyBuf;
 use crate::commands::generic::scan::{ScanOptions, write_scan};
 use crate::commands::parse::is_word;
 use crate::commands::sample::{distinct, wished};
-use crate::commands::{CommandError, Ctx};
+use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
 /// Starts a reply of members. Pairs are two-element arrays in RESP3, and flat in RESP2.
@@ -152,7 +152,7 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT n] [NOSCORES]`
 pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let cursor = ScanOptions::parse_cursor(args[2])?;
+    let cursor = cursor::parse(ctx.core, args[2])?;
     let mut keys = ctx.keys();
     let Some(set) = keys.sorted_set(args[1])? else {
         // Redis looks at the key before it looks at the options.
@@ -171,6 +171,6 @@ pub(super) fn zscan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             }
         })
     });
-    write_scan(ctx.reply, cursor, &found);
+    write_scan(ctx.reply, cursor::at(ctx.core, cursor), &found);
     DONE
 }

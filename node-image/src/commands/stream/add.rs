@@ -41,8 +41,8 @@ struct Options<'a> {
 #[derive(Default)]
 struct Trimmed {
     count: u64,
-    /// The exact threshold with the same result, if the request had an approximate one.
-    exact: Option<String>,
+    /// A strategy and threshold with the same result on every replica, if the request's may differ.
+    exact: Option<(&'static str, String)>,
 }
 
 impl<'a> Options<'a> {
@@ -100,14 +100,16 @@ impl<'a> Options<'a> {
             References::Keep => (stream.log.trim(to, approximate, limit), StreamId::MIN),
             references => stream.trim_entries(to, references, limit),
         };
-        let exact = approximate.then(|| match to {
-            Trim::MaxLen(_) => stream.log.len().to_string(),
-            Trim::MinId(id) if stream.log.is_empty() => id.to_string(),
-            // ACKED may have removed entries after the first one that remains.
-            Trim::MinId(id) => {
-                stream.log.first_id().max(last_removed.next().unwrap_or(id)).to_string()
-            }
-        });
+        let exact = if matches!(self.references, Some((References::Acked, _))) {
+            // With a length, the result would depend on how the entries are grouped into nodes.
+            last_removed.next().map(|id| ("MINID", id.to_string()))
+        } else {
+            approximate.then(|| match to {
+                Trim::MaxLen(_) => ("MAXLEN", stream.log.len().to_string()),
+                Trim::MinId(id) if stream.log.is_empty() => ("MINID", id.to_string()),
+                Trim::MinId(_) => ("MINID", stream.log.first_id().to_string()),
+            })
+        };
         Trimmed { count, exact }
     }
 
@@ -117,8 +119,13 @@ impl<'a> Options<'a> {
         if let Some((NewId::Auto | NewId::InMs(_), at)) = self.id {
             args[at] = id.as_bytes();
         }
-        if let (Some(trim), Some(exact)) = (self.trim, &trimmed.exact) {
-            (args[trim.at - 1], args[trim.at]) = (b"=", exact.as_bytes());
+        if let (Some(trim), Some((strategy, threshold))) = (self.trim, &trimmed.exact) {
+            let has_operator = matches!(args[trim.at - 1], b"~" | b"=");
+            (args[trim.at - 1], args[trim.at]) = (b"=", threshold.as_bytes());
+            let name = &mut args[trim.at - 1 - usize::from(has_operator)];
+            if !is_word(name, strategy) {
+                *name = strategy.as_bytes();
+            }
         }
         match self.references {
             Some((References::Keep, at)) => {

@@ -7,6 +7,7 @@ use holdfast_store::StringValue;
 use holdfast_store::number::IntText;
 
 use super::conditional::Comparison;
+use crate::commands::expire::set_or_delete;
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
@@ -135,9 +136,8 @@ pub(super) fn delete(ctx: &mut Ctx<'_>, key: &[u8]) -> bool {
 
 /// Sets a string and propagates it.
 pub(super) fn store_string(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8], expiry_ms: Option<i64>) {
-    if expiry_ms.is_some_and(|at_ms| at_ms <= ctx.now_ms) && !ctx.is_replay() {
-        delete(ctx, key);
-        return;
+    if let Some(at_ms) = expiry_ms.filter(|at_ms| *at_ms <= ctx.now_ms && !ctx.is_replay()) {
+        return set_or_delete(ctx, key, at_ms);
     }
     ctx.keys().set_text(key, value, expiry_ms);
     ctx.touched(key);
@@ -283,7 +283,7 @@ pub(super) fn getex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     };
     answer_text(reply, &string.text());
     match at_ms {
-        Some(at_ms) => super::super::expire::set_or_delete(ctx, key, at_ms),
+        Some(at_ms) => set_or_delete(ctx, key, at_ms),
         None if expiry == Expiry::Clear && matches!(ctx.keys().expiry_ms(key), Some(Some(_))) => {
             ctx.keys().set_expiry(key, None);
             ctx.touched(key);

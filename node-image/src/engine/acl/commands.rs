@@ -7,8 +7,7 @@
 //! ```
 //!
 //! The bits decide; the rules are kept for display and saving. A rule replaces the earlier ones
-//! that it overrides, and a rule that changes nothing is dropped, so repetition does not grow the
-//! list.
+//! that it overrides, so repetition does not grow the list.
 //!
 //! Invariant: applying the rules to an empty set gives the bits.
 
@@ -113,26 +112,17 @@ impl CommandSet {
     ) -> Result<(), RuleError> {
         let what = what.to_ascii_lowercase();
         let sign = if allow { '+' } else { '-' };
-        let before = (self.all, self.allowed.clone(), self.firsts.clone());
-        let was_nothing =
-            !self.all && self.firsts.is_empty() && self.allowed.iter().all(|w| *w == 0);
         match what.strip_prefix('@') {
             Some("all") => {
                 self.set_all(allow);
                 return Ok(());
             }
+            _ if super::absent::is_absent(&what) => {}
             Some(category) => self.apply_category(table, allow, category)?,
             None => self.apply_command(table, allow, &what)?,
         }
-        // A rule that can have no effect, now or in a later version, is not recorded.
-        let void = if allow { before.0 } else { was_nothing };
-        let known = self.rules.len();
         self.rules.retain(|rule| !replaces(&what, rule.get(1..).unwrap_or_default()));
-        let same = before == (self.all, self.allowed.clone(), self.firsts.clone());
-        let of_command = !what.starts_with('@');
-        if !(void || (of_command && same && self.rules.len() == known)) {
-            self.rules.push(format!("{sign}{what}"));
-        }
+        self.rules.push(format!("{sign}{what}"));
         Ok(())
     }
 
@@ -261,13 +251,11 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_became_void_are_not_shown() {
+    fn a_rule_replaces_earlier_ones_for_the_same_commands() {
         for (said, shown) in [
             ("+memory|usage +memory", "-@all +memory"),
-            ("+@all +client|id", "+@all"),
             ("+@all -memory|usage -memory", "+@all -memory"),
             ("+get -@all", "-@all"),
-            ("-get", "-@all"),
             ("+@read +@read", "-@all +@read"),
             ("+get +getdel -get", "-@all +getdel -get"),
         ] {

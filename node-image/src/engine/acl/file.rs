@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Acl, DEFAULT, User, begins_with_all_channels, end_all_of, joined_selectors};
+use super::{DEFAULT, User, begins_with_all_channels, end_all_of, joined_selectors};
 use crate::base::durable;
 use crate::config::{Config, Name};
 use crate::engine::core::Core;
@@ -111,27 +111,25 @@ fn from_rules(
     Ok(user)
 }
 
-/// Loads the ACL file. All users are replaced, and the connections of all but the default user are
+/// Loads the ACL file. Connections get their user's new permissions, and those of removed users are
 /// closed. If any line is invalid, nothing changes.
 pub fn load(core: &mut Core) -> Result<(), FileError> {
     let path = path(&core.config).ok_or(FileError::NotConfigured)?;
     let text =
         std::fs::read(&path).map_err(|source| FileError::Read { path: path.clone(), source })?;
-    let (users, faults) =
+    let (mut users, faults) =
         parse(core.commands, &text, &path, begins_with_all_channels(&core.config));
     if !faults.is_empty() {
         return Err(FileError::Faults(faults));
     }
-    let default = users.get(DEFAULT).map_or_else(User::default_user, User::clone);
-    let log = std::mem::take(&mut core.acl.log);
-    let password = std::mem::take(&mut core.acl.password);
-    let mounted = std::mem::take(&mut core.acl.mounted);
-    core.acl = Acl { log, password, mounted, ..Acl::default() };
+    users.entry(DEFAULT.to_vec()).or_insert_with(User::default_user);
+    core.acl.users.retain(|name, _| users.contains_key(name));
+    end_all_of(core, |user| !users.contains_key(&user.name));
     for user in users.into_values() {
-        core.acl.put(Arc::new(user));
+        if core.acl.find(&user.name).is_none_or(|old| **old != user) {
+            super::put(core, user);
+        }
     }
-    super::put(core, default);
-    end_all_of(core, |user| user.name != DEFAULT);
     Ok(())
 }
 
@@ -146,7 +144,7 @@ pub(super) fn parse(
     let mut faults = String::new();
     for (at, line) in text.split(|byte| *byte == b'\n').enumerate() {
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-        let Some(first) = words.next() else { continue };
+        let Some(first) = words.next().filter(|word| !word.starts_with(b"#")) else { continue };
         let mut fault = |why: &str| {
             faults.push_str(&format!("{}:{}: {why}. ", path.display(), at + 1));
         };

@@ -1,6 +1,6 @@
 //! ACL LOG: denied operations, newest first. Identical denials within a minute share an entry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Identical refusals within this interval share an entry.
 const GROUPED_MS_MAX: i64 = 60_000;
@@ -13,7 +13,7 @@ const COMPARED_MAX: usize = 10;
 pub struct Entry {
     /// How often.
     pub count: u64,
-    /// `command`, `key`, `channel`, `auth` or `tls-cert`.
+    /// `command`, `key`, `channel`, `database`, `auth` or `tls-cert`.
     pub reason: &'static str,
     /// `toplevel`, `multi` or `lua`.
     pub context: &'static str,
@@ -35,25 +35,50 @@ impl Entry {
     }
 }
 
+/// What an entry keeps when a later refusal joins it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Identity {
+    pub(crate) id: i64,
+    pub(crate) created_ms: i64,
+}
+
 /// The log.
 #[derive(Debug, Default)]
 pub struct AclLog {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<(Identity, Entry)>,
+    next_id: i64,
+    totals: BTreeMap<&'static str, u64>,
 }
 
 impl AclLog {
     /// Adds a refusal, and forgets the oldest beyond `entries_max`.
     pub fn add(&mut self, entry: Entry, entries_max: usize) {
-        let known = self.entries.iter().take(COMPARED_MAX).position(|old| old.is_like(&entry));
+        let known = self.entries.iter().take(COMPARED_MAX).position(|(_, old)| old.is_like(&entry));
         let before = known.and_then(|at| self.entries.remove(at));
-        let count = before.map_or(0, |before| before.count) + entry.count;
-        self.entries.push_front(Entry { count, ..entry });
+        let new = Identity { id: self.next_id, created_ms: entry.at_ms };
+        self.next_id += i64::from(before.is_none());
+        *self.totals.entry(entry.reason).or_default() += entry.count;
+        let (identity, count) = before.map_or((new, 0), |(identity, old)| (identity, old.count));
+        self.entries.push_front((identity, Entry { count: count + entry.count, ..entry }));
         self.entries.truncate(entries_max);
     }
 
     /// The newest first.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
+        self.identified().map(|(_, entry)| entry)
+    }
+
+    pub(crate) fn identified(&self) -> impl ExactSizeIterator<Item = &(Identity, Entry)> {
         self.entries.iter()
+    }
+
+    /// The refusals for a reason, including forgotten ones.
+    pub(crate) fn total(&self, reason: &str) -> u64 {
+        self.totals.get(reason).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn reset_totals(&mut self) {
+        self.totals.clear();
     }
 
     /// Forgets all.

@@ -24,6 +24,9 @@ pub enum RuleError {
          not have any effect. Try 'resetchannels' to start with an empty list of channels"
     )]
     AllChannelsAlready,
+    /// A number in `db=` that no database can have.
+    #[error("The provided database ID is out of range")]
+    DatabaseOutOfRange,
     /// An invalid password hash.
     #[error(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \

@@ -1,10 +1,11 @@
-//! An ACL selector: the allowed commands, keys and channels.
+//! An ACL selector: the allowed databases, commands, keys and channels.
 //!
-//! A request must satisfy all three in a single selector.
+//! A request must satisfy all four in a single selector.
 
 use holdfast_store::glob;
 
 use super::commands::CommandSet;
+use super::databases::Databases;
 use super::rule::RuleError;
 use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::keys;
@@ -21,6 +22,8 @@ struct KeyPattern {
 /// Why a request is denied, ordered by how far it got through the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied {
+    /// The selected database, or one that the request names.
+    Database,
     /// The command.
     Command,
     /// The key at this argument.
@@ -32,6 +35,8 @@ pub enum Denied {
 /// One selector.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selector {
+    /// `None` allows all.
+    databases: Option<Databases>,
     commands: CommandSet,
     all_keys: bool,
     keys: Vec<KeyPattern>,
@@ -54,7 +59,7 @@ impl Selector {
 
     /// True when it allows everything.
     pub fn is_unrestricted(&self) -> bool {
-        self.all_keys && self.all_channels && self.commands.is_all()
+        self.all_keys && self.all_channels && self.commands.is_all() && self.databases.is_none()
     }
 
     /// Applies a rule.
@@ -76,6 +81,9 @@ impl Selector {
                 self.all_channels = false;
                 self.channels.clear();
             }
+            b"alldbs" => self.databases = None,
+            b"resetdbs" => self.databases = Some(Databases::default()),
+            [b'd', b'b', b'=', list @ ..] => self.databases = Some(Databases::parse(list)?),
             b"allcommands" => self.commands.set_all(true),
             b"nocommands" => self.commands.set_all(false),
             _ => self.apply_marked(table, rule)?,
@@ -140,7 +148,17 @@ impl Selector {
         Ok(())
     }
 
-    /// Whether a request may run.
+    /// Whether its databases admit a request of a client that has selected `db`.
+    pub(super) fn allows_db(&self, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+        self.databases.as_ref().is_none_or(|databases| databases.allow(db, command, args))
+    }
+
+    /// Its databases as a rule, unless it allows all.
+    pub(crate) fn shown_databases(&self) -> Option<String> {
+        self.databases.as_ref().map(Databases::shown)
+    }
+
+    /// Whether a request may run, apart from its databases.
     pub fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
         if !self.commands.allows(command, args) {
             return Err(Denied::Command);
@@ -229,7 +247,8 @@ impl Selector {
     pub fn shown(&self) -> Vec<u8> {
         let reset: &[u8] = if self.all_channels { b"" } else { b"resetchannels" };
         let commands = self.shown_commands().into_bytes();
-        let parts = [self.shown_keys(), reset.to_vec(), self.shown_channels(), commands];
+        let databases = self.shown_databases().unwrap_or_default().into_bytes();
+        let parts = [self.shown_keys(), reset.to_vec(), self.shown_channels(), databases, commands];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(&b' ')
     }
 }

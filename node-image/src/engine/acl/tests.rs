@@ -21,7 +21,7 @@ fn a_new_user_may_nothing_and_cannot_log_in() {
     let user = user(&[]);
     assert_eq!(check(&user, "ping"), Err(Denied::Command));
     assert!(!user.lets_in(&secrets::hash(b"")));
-    assert_eq!(user.line(), b"user u off resetchannels -@all");
+    assert_eq!(user.line(), b"user u off sanitize-payload resetchannels -@all");
 }
 
 #[test]

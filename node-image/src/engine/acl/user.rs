@@ -16,7 +16,7 @@ pub struct User {
     /// Any password is accepted (`nopass`).
     pub no_password: bool,
     /// The `sanitize-payload` flag, for display only. RESTORE payloads are checked regardless.
-    sanitize: Option<bool>,
+    sanitize: bool,
     /// Hashes in hexadecimal.
     passwords: Vec<String>,
     /// The rules outside of parentheses.
@@ -33,7 +33,7 @@ impl User {
             name: name.to_vec(),
             enabled: false,
             no_password: false,
-            sanitize: None,
+            sanitize: true,
             passwords: Vec::new(),
             root: Selector::new(all_channels),
             more: Vec::new(),
@@ -86,13 +86,10 @@ impl User {
                 self.no_password = false;
                 self.passwords.clear();
             }
-            b"sanitize-payload" => self.sanitize = Some(true),
-            b"skip-sanitize-payload" => self.sanitize = Some(false),
+            b"sanitize-payload" => self.sanitize = true,
+            b"skip-sanitize-payload" => self.sanitize = false,
             b"clearselectors" => self.more.clear(),
-            b"reset" => {
-                *self = User::new(&self.name, all_channels);
-                self.sanitize = Some(true);
-            }
+            b"reset" => *self = User::new(&self.name, all_channels),
             _ => return self.apply_marked(table, rule),
         }
         Ok(())
@@ -144,10 +141,15 @@ impl User {
         self.enabled && (self.no_password || right)
     }
 
-    /// Whether a request may run. If not, returns the denial of the selector that came closest.
+    /// Whether a request may run in database 0.
     pub fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
-        let mut nearest = Denied::Command;
-        for selector in self.selectors() {
+        self.check_in(0, command, args)
+    }
+
+    /// Whether a request may run. If not, returns the denial of the selector that came closest.
+    pub fn check_in(&self, db: usize, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
+        let mut nearest = Denied::Database;
+        for selector in self.selectors().filter(|one| one.allows_db(db, command, args)) {
             match selector.check(command, args) {
                 Ok(()) => return Ok(()),
                 Err(denied) => nearest = nearest.max(denied),
@@ -156,9 +158,15 @@ impl User {
         Err(nearest)
     }
 
-    /// Whether a request may run if it reads keys that its arguments do not name (SORT BY).
+    /// Whether a request in database 0 may read keys that its arguments do not name (SORT BY).
     pub fn reads_all_keys(&self, command: &Command, args: &[&[u8]]) -> bool {
-        self.selectors().any(|selector| selector.reads_all_keys(command, args))
+        self.reads_all_keys_in(0, command, args)
+    }
+
+    /// The same in any database.
+    pub(super) fn reads_all_keys_in(&self, db: usize, command: &Command, args: &[&[u8]]) -> bool {
+        self.selectors()
+            .any(|one| one.allows_db(db, command, args) && one.reads_all_keys(command, args))
     }
 
     /// Whether a subscription may stay.
@@ -191,11 +199,7 @@ impl User {
         if self.no_password {
             flags.push("nopass");
         }
-        match self.sanitize {
-            Some(true) => flags.push("sanitize-payload"),
-            Some(false) => flags.push("skip-sanitize-payload"),
-            None => {}
-        }
+        flags.push(if self.sanitize { "sanitize-payload" } else { "skip-sanitize-payload" });
         flags
     }
 

@@ -196,6 +196,12 @@ impl BlockedClients {
         self.deadlines.len()
     }
 
+    /// The number of keys whose deletion would unblock a client.
+    pub(crate) fn group_key_count(&self) -> usize {
+        let in_groups = self.waiters.keys().filter(|at| matches!(at.lane, Demand::Group(..)));
+        in_groups.map(|at| at.queue).collect::<BTreeSet<_>>().len()
+    }
+
     /// The database and name of each key that has waiters.
     pub fn keys(&self) -> impl Iterator<Item = (usize, &[u8])> {
         self.queues.keys().map(|(db, key)| (*db, key.as_slice()))

@@ -60,13 +60,15 @@ pub(crate) fn describe(text: &mut String, core: &Core, client: &Client) {
     let events = if client.output.is_empty() { "r" } else { "rw" };
     let resp = if client.protocol == Protocol::Resp3 { 3 } else { 2 };
     let lossy = String::from_utf8_lossy;
-    let waiting = client.query_bytes();
+    let (watch, capa) = (client.watching.len(), if client.redirects { "r" } else { "" });
+    let waiting = client.query_bytes().saturating_sub(client.running_bytes);
     let _ = write!(
         text,
-        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} \
-         ssub={} multi={multi} qbuf={waiting} qbuf-free={} argv-mem={} multi-mem={} rbs={} \
-         rbp={} obl={} oll={} omem={} tot-mem={} events={events} cmd={command} user={} redir={} \
-         resp={resp} lib-name={} lib-ver={} watch={} capa={} tot-net-in={} tot-net-out={} tot-cmds={}",
+        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} capa={capa} db={} \
+         sub={} psub={} ssub={} multi={multi} watch={watch} qbuf={waiting} qbuf-free={} \
+         argv-mem={} multi-mem={} rbs={} rbp={} obl={} oll={} omem={} tot-mem={} events={events} \
+         cmd={command} user={} redir={} resp={resp} lib-name={} lib-ver={} tot-net-in={} \
+         tot-net-out={} tot-cmds={}",
         client.id.serial,
         client.address,
         client.local_address,
@@ -91,8 +93,6 @@ pub(crate) fn describe(text: &mut String, core: &Core, client: &Client) {
         super::tracking::redirection(client.tracking.as_deref()),
         lossy(&client.lib_name),
         lossy(&client.lib_version),
-        client.watching.len(),
-        if client.redirects { "r" } else { "" },
         client.read_bytes,
         client.written_bytes,
         client.commands,

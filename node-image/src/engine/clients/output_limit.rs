@@ -22,7 +22,9 @@ pub(crate) fn check_output_size(core: &mut Core, id: ClientId) {
     let (hard, soft, seconds) = if client.authenticated || is_open {
         core.config.output_limit(client.output_class())
     } else {
-        (UNAUTHENTICATED_BYTES_MAX + client.owed_bytes, 0, 0)
+        let allowed =
+            if core.denies_unauthenticated_output { 1 } else { UNAUTHENTICATED_BYTES_MAX };
+        (allowed + client.owed_bytes, 0, 0)
     };
     let over_soft = soft > 0 && waiting > soft;
     let since = match (over_soft, client.soft_limit_since_ms) {

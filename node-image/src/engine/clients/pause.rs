@@ -80,6 +80,18 @@ impl Pauses {
         self.by_client.is_some_and(|(_, until)| until > now_ms)
     }
 
+    /// The reason, the paused commands and the remaining milliseconds, as INFO reports them.
+    pub(crate) fn describe(&self, now_ms: i64) -> (&'static str, &'static str, i64) {
+        let Some(mode) = self.stops(now_ms) else { return ("none", "none", 0) };
+        let (reason, until_ms) = match self.by_client.filter(|(_, until)| *until > now_ms) {
+            Some((_, until_ms)) => ("client_pause", until_ms),
+            None if self.for_good => ("shutdown_in_progress", now_ms),
+            None if self.by_lease && !self.hands_over => ("no_write_lease", now_ms),
+            None => ("failover_in_progress", self.by_cluster.unwrap_or(now_ms)),
+        };
+        (reason, if mode == PauseMode::All { "all" } else { "write" }, (until_ms - now_ms).max(0))
+    }
+
     /// True when writes are stopped.
     pub fn writes_paused(&self, now_ms: i64) -> bool {
         self.stops(now_ms).is_some()

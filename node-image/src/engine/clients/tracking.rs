@@ -76,8 +76,6 @@ pub struct TrackingTable {
     prefixes: BTreeMap<Vec<u8>, Broadcast>,
     /// Clients that track.
     clients: BTreeSet<ClientId>,
-    /// Set once the running script has read something: the keys that it has changed since.
-    script_read: Option<BTreeSet<Vec<u8>>>,
     /// Times in a row that the table was found too large.
     pressure: usize,
 }
@@ -196,22 +194,10 @@ impl Core {
         }
     }
 
-    /// Records the keys that a command has read. A script that read anything counts as having read
-    /// all its declared keys, because its reply may depend on any of them.
+    /// Records the keys that a command has read. For a script, those are the keys of the commands
+    /// that it calls, and not the ones that it declares.
     pub fn note_read(&mut self, id: ClientId, command: &Command, args: &[&[u8]]) {
-        let reads = command.flags.has(Flags::READONLY);
-        if self.scripts.running.is_some() {
-            if reads {
-                self.tracking.script_read.get_or_insert_default();
-            }
-        } else if command.group == Group::Scripting {
-            let Some(changed) = self.tracking.script_read.take() else { return };
-            self.remember_read(id, command, args);
-            // The script's reply may contain the value from before its own write.
-            for key in changed {
-                self.invalidate(&key, self.executing);
-            }
-        } else if reads {
+        if command.flags.has(Flags::READONLY) && command.group != Group::Scripting {
             self.remember_read(id, command, args);
         }
     }
@@ -238,9 +224,6 @@ impl Core {
     pub fn invalidate(&mut self, key: &[u8], by: Option<ClientId>) {
         if self.tracking.clients.is_empty() && self.tracking.readers.is_empty() {
             return;
-        }
-        if let Some(changed) = &mut self.tracking.script_read {
-            changed.insert(key.to_vec());
         }
         self.tracking.changed(key, by);
         for id in self.tracking.forget(key) {

@@ -23,6 +23,11 @@ pub struct Watched {
 }
 
 impl Watched {
+    /// The number of watched keys.
+    pub(crate) fn key_count(&self) -> usize {
+        self.keys.values().map(HashMap::len).sum()
+    }
+
     /// The client watches a key. Returns false if it did already.
     pub fn add(&mut self, id: ClientId, db: usize, key: &[u8]) -> bool {
         let keys = self.keys.entry(db).or_default();

@@ -210,7 +210,7 @@ pub(super) fn pass_plain(core: &mut Core, request: &mut PlainRequest<'_>) -> boo
 /// must keep acknowledging, or they would never be seen to catch up during the pause.
 fn comes_through_pauses(core: &Core, id: ClientId, command: &Command) -> bool {
     match command_table::full_name(command) {
-        ("client", _) => true,
+        ("client", name) => name != "pause",
         ("", "replconf") => core.clients.get(id).is_some_and(|c| c.kind == ClientKind::Replica),
         _ => false,
     }

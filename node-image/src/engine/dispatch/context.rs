@@ -5,8 +5,10 @@
 use holdfast_wire::resp::ReplyBuf;
 
 use super::spec::Command;
+use crate::config::Name;
 use crate::engine::clients::{self, ClientId};
 use crate::engine::core::Core;
+use crate::engine::keyspace::eviction::removal_verb;
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::local_writes;
 use crate::messages::reply::{AnswerToken, CommandError};
@@ -98,6 +100,11 @@ impl Ctx<'_> {
     /// May be called several times; the effects of one unit are wrapped in MULTI/EXEC.
     pub fn effect<A: AsRef<[u8]>>(&mut self, args: &[A]) {
         self.core.record_effect(self.origin, self.db, args);
+    }
+
+    /// Propagates the deletion of a key, as UNLINK if this `lazyfree-*` directive is on.
+    pub(crate) fn effect_removal(&mut self, key: &[u8], directive: Name) {
+        self.effect(&[removal_verb(self.core, directive).as_bytes(), key]);
     }
 
     /// Like [`Ctx::effect`], in another database (MOVE, COPY DB).

@@ -1,7 +1,7 @@
 //! Dispatches a command called by a script.
 //!
 //! It joins the script's unit of work, so all its effects enter the log as one transaction and the
-//! script itself is never logged. The checks, their order and their error texts match Redis.
+//! script itself is never logged. The checks, their order and their error texts match Valkey.
 
 use holdfast_cluster::{Access, ClientListener, Presence, Route};
 use holdfast_wire::resp::ReplyBuf;
@@ -40,9 +40,9 @@ pub struct Rules {
     pub replicates: bool,
 }
 
-const UNKNOWN: CommandError = CommandError::new("ERR Unknown Redis command called from script");
+const UNKNOWN: CommandError = CommandError::new("ERR Unknown command called from script");
 const ARITY: CommandError =
-    CommandError::new("ERR Wrong number of args calling Redis command from script");
+    CommandError::new("ERR Wrong number of args calling command from script");
 const NOT_FROM_SCRIPT: CommandError =
     CommandError::new("ERR This Redis command is not allowed from script");
 const READ_ONLY: CommandError =
@@ -88,7 +88,13 @@ fn call_found(
     }
     let client_asks = rules.origin == Origin::Client;
     if client_asks && let Err(denied) = acl::check(core, rules.client, command, args, "lua") {
-        return Err(acl::refusal_in_script(denied));
+        return Err(acl::refusal_for(
+            core,
+            rules.client,
+            denied,
+            command,
+            "ERR ACL failure in script:",
+        ));
     }
     let writes = command.is_write();
     if (writes || command.flags.has(Flags::MAY_REPLICATE)) && rules.read_only {

@@ -32,13 +32,34 @@ pub(crate) fn replay(core: &mut Core, args: &[&[u8]]) -> Result<Option<Slot>, Co
             shutdown::give_way(core);
         }
         // A writable replica's own writes may conflict with the primary's.
-        if is_read_only || is_unsupported(name, &error) { Err(error) } else { Ok(None) }
+        let is_fatal = is_read_only || is_unsupported(name, &error);
+        if is_fatal && may_change_data(args) { Err(error) } else { Ok(None) }
     })
+}
+
+/// Whether a request starts with these words.
+fn starts_with(args: &[&[u8]], words: &str) -> bool {
+    let mut args = args.iter();
+    words
+        .split(' ')
+        .all(|word| args.next().is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes())))
+}
+
+/// False for the requests of a stream whose failure a full sync would not repair.
+fn may_change_data(args: &[&[u8]]) -> bool {
+    !["script", "replconf", "cluster setslot"].iter().any(|words| starts_with(args, words))
 }
 
 /// Whether a request failed because this node lacks something, and not because of its data.
 fn is_unsupported(name: &[u8], error: &CommandError) -> bool {
-    let starts = ["ERR unknown", "ERR unsupported", "ERR syntax", "ERR DUMP", "ERR Bad data"];
+    let starts = [
+        "ERR unknown",
+        "ERR unsupported",
+        "ERR syntax",
+        "ERR DUMP",
+        "ERR Bad data",
+        "ERR DB index",
+    ];
     starts.iter().any(|start| error.as_str().starts_with(start))
         || name.eq_ignore_ascii_case(b"function")
         || name.eq_ignore_ascii_case(b"exec")
@@ -89,7 +110,11 @@ fn replay_with(
     // A primary that is not Holdfast sends renamed commands as its clients spelled them.
     let translated = core.config.renamed.translated(args).unwrap_or_default();
     let args = translated.as_deref().unwrap_or(args);
-    let command = checks::find(core.commands, args)?;
+    let command = match checks::find(core.commands, args) {
+        // Valkey's record of a slot import. The keys come as ordinary commands.
+        Err(_) if starts_with(args, "cluster syncslots") => return Ok(None),
+        found => found?,
+    };
     let slot = match command.first_key().and_then(|at| args.get(at)) {
         Some(key) if command.is_plain => core.store.attend(key),
         _ if core.is_cluster() => checks::first_slot(command, args),

@@ -65,7 +65,10 @@ pub(crate) fn retry_claimers(core: &mut Core) {
 
 /// Offers a key to the first client of a lane. True when the client waits no longer.
 fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u8>)) -> bool {
-    let value = core.store.get_quietly(*db, key, core.now_ms);
+    // An expired key counts as absent, and is left for a command or the expiry cycle to delete.
+    let is_live =
+        core.store.expiry_ms(*db, key, i64::MIN).flatten().is_none_or(|at_ms| core.now_ms <= at_ms);
+    let value = core.store.get_quietly(*db, key, i64::MIN).filter(|_| is_live);
     let is_absent = value.is_none();
     // If run for an empty key, a command could pop from another of its keys, out of turn.
     let is_worth_running = match lane {
@@ -73,8 +76,6 @@ fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u
         Demand::SortedSet => matches!(value, Some(Value::SortedSet(_))),
         Demand::Stream | Demand::Group(..) => true,
     };
-    // The key may have expired just now.
-    core.end_unit();
     if !is_worth_running {
         return false;
     }
@@ -154,6 +155,8 @@ pub(super) fn serve_touched_within(core: &mut Core, id: ClientId, reply: &mut Re
 
 /// True when the client waits no longer.
 fn run_again(core: &mut Core, id: ClientId) -> bool {
+    #[cfg(test)]
+    tests::RERUNS.set(tests::RERUNS.get() + 1);
     let Some(client) = core.clients.get_mut(id) else { return false };
     let Some(blocked) = client.blocked.take() else { return false };
     let args: Vec<&[u8]> = blocked.args.iter().map(Vec::as_slice).collect();
@@ -162,7 +165,7 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
         if core.is_cluster() { super::checks::first_slot(command, &args) } else { None };
     // Its permissions may have been revoked while it was blocked.
     if let Err(denied) = acl::check(core, id, command, &args, "toplevel") {
-        let error = acl::refusal(denied, command);
+        let error = acl::refusal_for(core, id, denied, command, "NOPERM");
         if let Some(client) = core.clients.get_mut(id) {
             client.blocked = Some(blocked);
         }
@@ -184,6 +187,9 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
             client.blocked = Some(blocked);
         }
         return false;
+    }
+    if let Some(client) = core.clients.get_mut(id) {
+        client.commands += 1;
     }
     core.blocked.remove(id, db, &blocked.block.keys, blocked.block.deadline_ms);
     core.to_resume.push(id);
@@ -208,12 +214,17 @@ pub fn count_waiting(core: &Core) -> usize {
 pub fn unblock(core: &mut Core, id: ClientId, error: Option<&CommandError>) -> bool {
     let Some(client) = core.clients.get_mut(id) else { return false };
     let Some(blocked) = client.blocked.take() else { return false };
+    client.commands += 1;
     core.blocked.remove(id, blocked.db, &blocked.block.keys, blocked.block.deadline_ms);
     let mut reply = open_reply(core, id);
     let mark = reply.mark();
     let count = core.observed.of(blocked.command);
-    count.calls += 1;
-    count.failed += u64::from(error.is_some());
+    if error.is_some_and(|error| error.as_str().starts_with("NOPERM")) {
+        count.rejected += 1;
+    } else {
+        count.calls += 1;
+        count.failed += u64::from(error.is_some());
+    }
     core.shared.stats.commands.add(1);
     match error {
         Some(error) => {

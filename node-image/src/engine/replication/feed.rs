@@ -74,6 +74,8 @@ pub struct Replica {
     pub holds_fields: bool,
     /// It understands the commands and formats of Redis 8.8.
     pub(crate) knows_redis_8: bool,
+    /// The loaded scripts have been queued for it.
+    pub(crate) gets_scripts: bool,
     /// Offset up to which the stream was queued for it.
     pub given: u64,
     /// Offset that it has acknowledged.
@@ -93,7 +95,7 @@ pub struct Replica {
 /// All replicas.
 #[derive(Debug, Default)]
 pub struct Feed {
-    pub(super) replicas: Vec<Replica>,
+    pub(crate) replicas: Vec<Replica>,
     pub(super) groups: Vec<Group>,
     pub(super) from_file: Vec<FromFile>,
     pub(super) file_runs: u64,
@@ -136,6 +138,7 @@ impl Feed {
                 knows_new_id: false,
                 holds_fields: false,
                 knows_redis_8: false,
+                gets_scripts: false,
                 given: 0,
                 acked: 0,
                 acked_ms: now_ms,

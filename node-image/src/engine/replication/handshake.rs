@@ -113,7 +113,7 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
         Some(kind @ (StepKind::Auth | StepKind::PeerAuth)) if line.starts_with(b"-") => {
             let second = peer_password(&core.config, core.now_ms);
             let second = second.filter(|_| kind == StepKind::Auth);
-            let password = second.ok_or_else(|| format!("Unable to AUTH to MASTER: {text}"))?;
+            let password = second.ok_or_else(|| format!("Unable to AUTH to PRIMARY: {text}"))?;
             let request = encode(&["AUTH", &password]);
             left.push_front(HandshakeStep { request, kind: StepKind::PeerAuth });
         }

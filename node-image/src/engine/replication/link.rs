@@ -214,7 +214,7 @@ pub fn cron(core: &mut Core) {
     let (acked_ms, silence) = (following.acks.sent_ms, silence(&following.stage));
     match &following.stage {
         Stage::Resting { until_ms } if now_ms >= following.backoff.until_ms.max(*until_ms) => {
-            connect(core)
+            connect(core);
         }
         Stage::Resting { .. } => {}
         _ if now_ms - heard_ms > timeout_ms => fail(core, silence),

@@ -46,6 +46,15 @@ pub struct Library {
     pub functions: BTreeMap<String, Function>,
 }
 
+impl Library {
+    fn bytes(&self, name: &str) -> usize {
+        let of_function = |(name, function): (&String, &Function)| {
+            2 * name.len() + function.description.as_ref().map_or(0, Vec::len) + 128
+        };
+        name.len() + self.source.len() + self.functions.iter().map(of_function).sum::<usize>() + 128
+    }
+}
+
 /// A function of a library.
 pub struct Function {
     /// Its description.
@@ -71,7 +80,8 @@ pub struct Found {
 /// All libraries.
 #[derive(Default)]
 pub struct Functions {
-    engine: Option<Rc<Engine>>,
+    pub(crate) engine: Option<Rc<Engine>>,
+    cached_bytes: usize,
     libraries: BTreeMap<String, Library>,
     /// Library and exact name of each function, by lowercase name, since calls ignore case.
     names: BTreeMap<String, (String, String)>,
@@ -132,14 +142,7 @@ impl Functions {
 
     /// Bytes of sources, names and descriptions.
     pub fn cached_bytes(&self) -> usize {
-        let of_function = |(name, function): (&String, &Function)| {
-            2 * name.len() + function.description.as_ref().map_or(0, Vec::len) + 128
-        };
-        let of_library = |(name, library): (&String, &Library)| {
-            let functions: usize = library.functions.iter().map(of_function).sum();
-            name.len() + library.source.len() + functions + 128
-        };
-        self.libraries.iter().map(of_library).sum()
+        self.cached_bytes
     }
 
     /// Runs a full Lua garbage collection.
@@ -221,6 +224,7 @@ impl Functions {
             for function in library.functions.keys() {
                 self.names.insert(function.to_ascii_lowercase(), (name.clone(), function.clone()));
             }
+            self.cached_bytes += library.bytes(&name);
             self.libraries.insert(name, library);
         }
         forget(&engine, gone.iter())
@@ -266,6 +270,7 @@ impl Functions {
 
     fn remove(&mut self, name: &str) -> Option<Library> {
         let library = self.libraries.remove(name)?;
+        self.cached_bytes -= library.bytes(name);
         for function in library.functions.keys() {
             self.names.remove(&function.to_ascii_lowercase());
         }

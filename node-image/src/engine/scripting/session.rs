@@ -23,7 +23,7 @@ use crate::engine::replication::receive::memory_limit;
 use crate::engine::{persistence, replication, shutdown};
 use crate::lua::debugger::Debugger;
 use crate::lua::host::Host;
-use crate::lua::runtime::{Arguments, Ended, Engine, LOOK_EVERY, LUA_BYTES_MAX, Place};
+use crate::lua::runtime::{Arguments, Ended, Engine, LOOK_EVERY, Place};
 use crate::lua::shebang::ScriptFlags;
 use crate::lua::{api, reply};
 use crate::messages::reply::CommandError;
@@ -36,7 +36,12 @@ const REPLY_BYTES: usize = 128;
 const ORDER_BYTES_MAX: usize = 64 << 10;
 
 /// Stops building a reply that would not fit in Lua's memory.
-const BOUND: Bound = Bound { bytes_max: LUA_BYTES_MAX, has_memory: memory::has_room_for };
+fn bound(ctx: &Ctx<'_>) -> Bound {
+    Bound {
+        bytes_max: ctx.core.config.size(Name::HoldfastLuaMemoryLimit),
+        has_memory: memory::has_room_for,
+    }
+}
 
 const REPLY_TOO_LARGE: CommandError =
     CommandError::new("ERR the reply exceeds the memory limit for scripts");
@@ -117,6 +122,7 @@ pub fn run(
     }
     let Session { ctx, resp3, .. } = session;
     ctx.core.scripts.running = None;
+    ctx.core.scripts.time_us = None;
     ctx.core.current_slot = slot;
     if let (Some(db), Some(client)) = (db, ctx.core.clients.get_mut(id)) {
         client.db = db;
@@ -154,7 +160,11 @@ fn conclude(
         Ok(Ended::Failed(error)) => fail(ctx, &program.name, &error),
         Ok(Ended::Killed(place)) => {
             // Functions get the same text, including the dots.
-            let text = "ERR Script killed by user with SCRIPT KILL...";
+            let text = if program.is_function {
+                "ERR Script killed by user with FUNCTION KILL..."
+            } else {
+                "ERR Script killed by user with SCRIPT KILL..."
+            };
             Err(CommandError::text(with_place(text, &program.name, place.as_ref())))
         }
         // As with any script error, the writes made so far remain.
@@ -299,7 +309,7 @@ impl Host for Session<'_, '_> {
     fn command(&mut self, words: &[&[u8]]) -> Result<ReplyBuf, CommandError> {
         let protocol = if self.resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         let mut reply =
-            ReplyBuf::from_bytes(Vec::with_capacity(REPLY_BYTES), protocol).within(BOUND);
+            ReplyBuf::from_bytes(Vec::with_capacity(REPLY_BYTES), protocol).within(bound(self.ctx));
         let core = &mut *self.ctx.core;
         let called = from_script::call(core, &mut self.rules, words, &mut reply);
         if let Some(debugger) = &self.debugger {
@@ -329,10 +339,10 @@ impl Host for Session<'_, '_> {
             .core
             .commands
             .find_request(words)
-            .ok_or(CommandError::new("ERR Invalid command passed to redis.acl_check_cmd()"))?;
+            .ok_or(CommandError::new("ERR Invalid command passed to server.acl_check_cmd()"))?;
         let client = self.ctx.core.clients.get(self.rules.client);
         Ok(client.is_none_or(|client| {
-            client.user.is_unrestricted() || client.user.check(command, words).is_ok()
+            client.user.is_unrestricted() || client.user.check_in(client.db, command, words).is_ok()
         }))
     }
 

@@ -151,7 +151,7 @@ impl CommandStats {
 
     /// Counts an error reply under its error code.
     pub fn error(&mut self, text: &str) {
-        let code = text.split(' ').next().unwrap_or("ERR");
+        let code = text.split([' ', '\r', '\n']).next().unwrap_or("ERR");
         if let Some(count) = self.errors.get_mut(code) {
             *count += 1;
         } else if self.errors.len() < ERROR_KINDS_MAX {

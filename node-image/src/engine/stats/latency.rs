@@ -210,7 +210,7 @@ pub fn redacted<'a>(command: &Command, args: &[&'a [u8]]) -> Vec<&'a [u8]> {
     };
     match (command.container, command.name) {
         ("", "auth") => (1..args.len()).for_each(hide),
-        ("acl", "setuser" | "deluser") => (2..args.len()).for_each(hide),
+        ("acl", "setuser" | "deluser" | "getuser") => (2..args.len()).for_each(hide),
         ("", "hello") => places(b"auth").for_each(|at| {
             hide(at + 1);
             hide(at + 2);

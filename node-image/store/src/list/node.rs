@@ -67,7 +67,7 @@ impl Node {
     }
 
     /// The uncompressed size of the elements and their lengths.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         match &self.0 {
             Form::Open(row) => row.as_bytes().len(),
             Form::Packed { plain_bytes, .. } => *plain_bytes as usize,
@@ -167,7 +167,7 @@ impl Node {
 }
 
 /// The bytes of a node for a negative `list-max-listpack-size`.
-fn node_bytes_max(size: i32) -> usize {
+pub(super) fn node_bytes_max(size: i32) -> usize {
     match size {
         -1 => 4 << 10,
         -3 => 16 << 10,

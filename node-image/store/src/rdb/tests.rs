@@ -133,7 +133,7 @@ fn fields_with_an_expiry_are_byte_for_byte_those_of_valkey() {
     let sum = crate::crc64::crc64(0, &as_redis);
     as_redis.extend_from_slice(&sum.to_le_bytes());
     let problem = restored(&as_redis).unwrap_err().problem;
-    assert_eq!(problem, Problem::Type { name: "hash with field expiry", code: 22 });
+    assert!(matches!(problem, Problem::Type { code: 22, .. }), "{problem}");
 }
 
 #[test]
@@ -222,8 +222,8 @@ fn a_payload_with_one_flipped_bit_is_refused() {
 fn a_payload_of_a_later_version_is_refused() {
     let mut bytes = dump_payload(&text(b"x"), &limits());
     let at = bytes.len() - 10;
-    bytes[at] = 12;
-    assert_eq!(restored(&bytes).unwrap_err().problem, Problem::Version(12));
+    bytes[at] = 15;
+    assert_eq!(restored(&bytes).unwrap_err().problem, Problem::Version(15));
 }
 
 fn sample() -> (Vec<u8>, Vec<Item>) {
@@ -426,7 +426,7 @@ fn a_payload_of_libraries_says_what_is_wrong_with_it() {
 #[test]
 fn versions_that_nobody_taught_us_are_refused() {
     for (header, problem) in [
-        ("REDIS0012", Problem::Version(12)),
+        ("REDIS0015", Problem::Version(15)),
         ("REDIS0000", Problem::Version(0)),
         ("VALKEY081", Problem::Version(81)),
         ("HELLO0010", Problem::NotRdb),

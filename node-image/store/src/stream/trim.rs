@@ -48,6 +48,8 @@ impl Stream {
             && limit.is_none_or(|limit| before - log.len + node.live <= limit)
         {
             from = Bound::Excluded(base);
+            // Redis stops here even if ACKED spares entries, and its replicas must do the same.
+            let is_last = log.len - node.live < kept;
             let entries = node.entries(base).take_while(|entry| in_range(entry.id));
             let entries = entries.filter(|entry| !(spares && groups.need(entry.id)));
             let entries = entries.take((log.len - kept) as usize);
@@ -62,6 +64,9 @@ impl Stream {
             last = ids.last().copied().unwrap_or(last);
             if references == References::Delete {
                 ids.into_iter().for_each(|id| _ = groups.acknowledge(id));
+            }
+            if is_last {
+                break;
             }
         }
         log.find_first();

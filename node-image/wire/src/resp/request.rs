@@ -231,8 +231,10 @@ impl Parser {
             }
         };
         let end = self.understood + len;
-        if request.len() < end + 2 {
-            return Ok(false);
+        match request.get(end..end + 2) {
+            None => return Ok(false),
+            Some(b"\r\n") => {}
+            Some(_) => return protocol_error("invalid CRLF in request"),
         }
         self.args.push(self.understood..end);
         self.understood = end + 2;

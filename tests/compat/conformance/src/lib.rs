@@ -3,8 +3,9 @@
 //! A dialogue is a file of commands, one a line, quoted as in redis-cli. A line may start with a
 //! mark: `~` the elements may come in any order, `?` only the kind of the reply counts (for clocks
 //! and random choices). Where the peers differ, a line before the mark names the dialect that we
-//! follow, or that alone knows the command: `[redis7]`, `[valkey8]`, `[valkey9]`, several with a
-//! comma. To others the line is not said at all; with `!` behind the names it is said to them, and
+//! follow, or that alone knows the command: `[redis7]`, `[redis8]`, `[valkey8]`, `[valkey9]`,
+//! several with a comma.
+//! To others the line is not said at all; with `!` behind the names it is said to them, and
 //! their answer does not count. A first line `peers: valkey9` does so for a whole file.
 //!
 //! Everything is spoken in RESP2 and in RESP3. No expectation is written down: the peer is the

@@ -14,6 +14,8 @@ use crate::Speaker;
 pub enum Dialect {
     /// Redis 7.0.
     Redis7,
+    /// Redis 8.8.
+    Redis8,
     /// Valkey 8.1.
     Valkey8,
     /// Valkey 9.1.
@@ -22,7 +24,8 @@ pub enum Dialect {
 
 impl Dialect {
     /// All of them.
-    pub const ALL: [Dialect; 3] = [Dialect::Redis7, Dialect::Valkey8, Dialect::Valkey9];
+    pub const ALL: [Dialect; 4] =
+        [Dialect::Redis7, Dialect::Redis8, Dialect::Valkey8, Dialect::Valkey9];
 
     /// The dialect of that name in a dialogue.
     pub fn named(name: &str) -> Result<Self, String> {
@@ -33,6 +36,7 @@ impl Dialect {
     fn program(self) -> PathBuf {
         match self {
             Dialect::Redis7 => programs::redis("redis-server"),
+            Dialect::Redis8 => programs::of_release("redis-8.8.0", "redis-server"),
             Dialect::Valkey8 => programs::valkey(8),
             Dialect::Valkey9 => programs::valkey(9),
         }
@@ -42,7 +46,7 @@ impl Dialect {
     pub fn our_arguments(self) -> &'static [&'static str] {
         match self {
             Dialect::Redis7 => &["--set-max-listpack-entries", "0"],
-            Dialect::Valkey8 | Dialect::Valkey9 => &[],
+            Dialect::Redis8 | Dialect::Valkey8 | Dialect::Valkey9 => &[],
         }
     }
 
@@ -61,6 +65,7 @@ impl fmt::Display for Dialect {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Dialect::Redis7 => "redis7",
+            Dialect::Redis8 => "redis8",
             Dialect::Valkey8 => "valkey8",
             Dialect::Valkey9 => "valkey9",
         })

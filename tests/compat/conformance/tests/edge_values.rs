@@ -364,6 +364,11 @@ const SHORT_LIFE: &str = "RESTORE r 1 ";
 const WE_DIFFER: &[(&str, &str, &str)] = &[
     ("B", "-ERR timeout is out of range", "as Valkey; in 7.0 the sum overflows to a negative one"),
     ("XREAD BLOCK 9223372036854775807", "-ERR timeout is out of range", "as Valkey"),
+    ("XGROUP CREATE x g2 1 ENTRIESREAD", "+OK", "as Valkey; Redis 8.8 caps the number"),
+    ("XGROUP SETID x g 1 ENTRIESREAD", "+OK", "as Valkey; Redis 8.8 caps the number"),
+    ("CLIENT KILL ID", "-ERR syntax error", "as Valkey"),
+    ("CLIENT LIST ID", "-ERR", "as Valkey"),
+    ("LPOS l a RANK -9223372036854775808", "-ERR value is out of range", "as Valkey"),
     ("COMMAND GETKEYS EVAL x ", "-ERR Invalid arguments", "7.0 reads what is no number as one"),
     ("CLIENT PAUSE 9223372036854775807", "-ERR timeout", "in 7.0 the sum overflows into the past"),
     ("RESTORE r 9223372036854775807", "+OK", "in 7.0 the sum overflows into the past"),
@@ -472,9 +477,13 @@ fn differences(dialect: Dialect, calls: &[String], look: &[&str]) -> Vec<String>
 }
 
 #[test]
-#[ignore = "needs Redis 7.0"]
+#[ignore = "needs Redis 7.0 and 8.8"]
 fn edge_values_of_numbers_are_answered_as_redis_does() {
-    let found = differences(Dialect::Redis7, &variants(CALLS), LOOK);
+    // Later releases corrected the lag of a consumer group.
+    let (groups, others): (Vec<_>, Vec<_>) =
+        variants(CALLS).into_iter().partition(|call| call.starts_with("XGROUP"));
+    let mut found = differences(Dialect::Redis7, &others, LOOK);
+    found.extend(differences(Dialect::Redis8, &groups, &["XINFO GROUPS x", "XPENDING x g"]));
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));
 }
 

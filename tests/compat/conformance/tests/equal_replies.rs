@@ -1,4 +1,4 @@
-//! The same dialogues to our node and to Redis 7.0, Valkey 8.1 and 9.1; every reply must be equal.
+//! The same dialogues to the node and to releases of Redis and Valkey; replies must match.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
@@ -32,49 +32,49 @@ fn check_file(name: &str) {
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn strings_are_answered_as_redis_does() {
     check_file("strings.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn hashes_are_answered_as_redis_does() {
     check_file("hashes.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn sets_are_answered_as_redis_does() {
     check_file("sets.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn sorted_sets_are_answered_as_redis_does() {
     check_file("sorted_sets.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn places_are_answered_as_redis_does() {
     check_file("geo.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn collections_are_sorted_as_redis_does() {
     check_file("sort.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn lists_are_answered_as_redis_does() {
     check_file("lists.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn streams_are_answered_as_redis_does() {
     check_file("streams.txt");
 }
@@ -92,7 +92,7 @@ fn libraries_of_scripts_are_answered_as_redis_does() {
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn estimated_numbers_are_answered_as_redis_does() {
     check_file("hyperloglogs.txt");
 }
@@ -104,31 +104,31 @@ fn functions_are_answered_as_redis_does() {
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn keys_and_expiry_are_answered_as_redis_does() {
     check_file("keys.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn transactions_and_connections_are_answered_as_redis_does() {
     check_file("connections.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn bits_are_answered_as_redis_does() {
     check_file("bits.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn users_are_answered_as_redis_does() {
     check_file("users.txt");
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn hyperloglogs_are_answered_as_redis_does() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("dialogues/hyperloglogs.txt");
     let mut text = std::fs::read_to_string(path).expect("the dialogue is there");
@@ -148,7 +148,7 @@ fn hyperloglogs_are_answered_as_redis_does() {
 }
 
 #[test]
-#[ignore = "needs Redis 7.0, Valkey 8 and Valkey 9"]
+#[ignore = "needs Redis and Valkey"]
 fn messages_and_tracking_are_answered_as_redis_does() {
     check_file("pubsub.txt");
 }
@@ -163,4 +163,16 @@ fn fields_that_expire_are_answered_as_valkey_does() {
 #[ignore = "needs Valkey 9"]
 fn commands_of_valkey_are_answered_as_it_does() {
     check_file("valkey.txt");
+}
+
+#[test]
+#[ignore = "needs Redis 8.8"]
+fn commands_of_redis_8_are_answered_as_it_does() {
+    check_file("redis8.txt");
+}
+
+#[test]
+#[ignore = "needs Valkey 8"]
+fn errors_in_scripts_are_answered_as_valkey_does() {
+    check_file("script_errors.txt");
 }

@@ -23,9 +23,7 @@ const ON_PURPOSE: &[(&str, &str)] = &[
     ("wait categories", "it makes its client wait, and belongs to the generic group"),
     ("zrank arity", "WITHSCORE came with 7.2"),
     ("zrevrank arity", "WITHSCORE came with 7.2"),
-    ("zrank arguments", "WITHSCORE came with 7.2"),
-    ("zrevrank arguments", "WITHSCORE came with 7.2"),
-    ("set arguments", "IFEQ came with Valkey 8.1"),
+    ("bitcount arguments", "the end is optional since Valkey 8.0"),
     ("cluster|replicate arity", "NO ONE came with Valkey 9.0"),
 ];
 
@@ -40,21 +38,9 @@ const LATER_ON_PURPOSE: &[(&str, &str)] = &[
     ("cluster|flushslot categories", "it belongs to the cluster group"),
 ];
 
-/// Older commands for which Valkey describes words that we do not: COMMAND DOCS tells what Redis
-/// 7.0 has, and `docs/reference/commands.md` the rest.
-const WORDS_ON_PURPOSE: &[(&str, &str)] = &[
-    ("bgsave arguments", "CANCEL is taken"),
-    ("bitop arguments", "for Redis 7.0 the operation is any string"),
-    ("client|kill arguments", "all filters are taken"),
-    ("client|list arguments", "all filters are taken"),
-    ("cluster|replicate arguments", "NO ONE is taken"),
-    ("cluster|setslot arguments", "TIMEOUT is taken"),
-    ("geosearch arguments", "BYPOLYGON is taken"),
-    ("geosearchstore arguments", "BYPOLYGON is taken"),
-    ("hscan arguments", "NOVALUES is taken"),
-    ("shutdown arguments", "SAFE and FAILOVER: a primary hands over in any case"),
-    ("zscan arguments", "NOSCORES is taken"),
-];
+/// Options of Valkey that the node does not describe.
+const WORDS_ON_PURPOSE: &[(&str, &str)] =
+    &[("shutdown arguments", "SAFE and FAILOVER: a primary switches over in any case")];
 
 /// The words that a command knows, from its arguments as [`shown`].
 fn words_of(arguments: &str) -> BTreeSet<&str> {
@@ -68,8 +54,11 @@ fn words_of(arguments: &str) -> BTreeSet<&str> {
     found
 }
 
-/// What only servers of Valkey have, and why; `docs/reference/commands.md` says the same.
-const ELSEWHERE: &[&str] = &["module|", "client|import-source", "cluster|syncslots"];
+/// The commands that `docs/reference/commands.md` lists as unsupported.
+fn is_listed_as_absent(command: &str) -> bool {
+    let mut all = holdfast_node::engine::acl::absent::COMMANDS.iter();
+    all.any(|(names, _)| names.split(' ').any(|name| name == command))
+}
 
 fn text(reply: &Reply) -> String {
     let head = String::from_utf8_lossy(&reply.head);
@@ -185,7 +174,11 @@ fn commands_are_described_as_redis_describes_them() {
         let on_purpose = ON_PURPOSE.iter().any(|(excused, _)| {
             name == excused || *excused == name.split(' ').next().unwrap_or_default()
         });
-        if said != expected && !on_purpose {
+        // Later releases added options, and allow blocking commands in scripts.
+        let (known, needed) = (words_of(said), words_of(expected));
+        let is_newer = known.len() > needed.len() && known.is_superset(&needed)
+            || said.starts_with("[blocking") && *said == expected.replace(" noscript", "");
+        if said != expected && !on_purpose && !is_newer {
             found.push(format!("{name}\n  ours {said}\n  peer {expected}"));
         }
     }
@@ -226,8 +219,7 @@ fn later_commands_are_described_as_valkey_describes_them() {
         let (command, fact) = name.split_once(' ').unwrap_or((&name, ""));
         let arity = format!("{command} arity");
         if !ours.contains_key(&arity) {
-            let excused = ELSEWHERE.iter().any(|start| command.starts_with(start));
-            assert!(excused, "{command} is missing");
+            assert!(is_listed_as_absent(command), "{command} is missing");
             continue;
         }
         // What older commands are is Redis' word, but for options that came later.
@@ -245,4 +237,21 @@ fn later_commands_are_described_as_valkey_describes_them() {
         }
     }
     assert!(found.is_empty(), "{} differ\n{}", found.len(), found.join("\n"));
+}
+
+#[test]
+#[ignore = "needs Redis 8.8"]
+fn every_command_and_option_of_redis_8_exists_or_is_listed_as_unsupported() {
+    let program = std::path::Path::new(env!("CARGO_BIN_EXE_conformance-node"));
+    let (ours, peer) = (Server::start(program, &[]), Dialect::Redis8.start(&[]));
+    let (ours, mut missing) = (facts_of(ours.port()), Vec::new());
+    for (name, expected) in facts_of(peer.port()) {
+        let Some(command) = name.strip_suffix(" arguments") else { continue };
+        let is_covered = match ours.get(&name) {
+            Some(said) => words_of(&expected).is_subset(&words_of(said)),
+            None => is_listed_as_absent(&command.to_lowercase()),
+        };
+        missing.extend((!is_covered).then_some(name));
+    }
+    assert_eq!(missing, [""; 0]);
 }

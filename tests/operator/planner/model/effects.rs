@@ -129,6 +129,11 @@ impl World {
                 node.jobs.push(Job { target: *target, slots: slots.clone(), ticks_left: 2 });
                 Ok(())
             }
+            Step::SetZone { on, zone } => {
+                let id = self.at(on)?;
+                self.nodes.get_mut(&id).unwrap().zone.clone_from(zone);
+                Ok(())
+            }
             Step::TellExternal { on, address } => {
                 let id = self.at(on)?;
                 self.nodes.get_mut(&id).unwrap().external.clone_from(address);

@@ -35,6 +35,7 @@ pub(crate) struct Node {
     pub(crate) ip: String,
     /// Where clients from outside reach it; forgotten when the process ends.
     pub(crate) external: String,
+    pub(crate) zone: String,
     /// The nodes that it knows, with their addresses.
     pub(crate) known: BTreeMap<NodeId, String>,
     /// The nodes that it has heard from directly. It knows the slots and epoch of these only.
@@ -101,6 +102,7 @@ impl World {
         node.ip = ip;
         node.boot_id = format!("{number:032x}");
         node.external.clear();
+        node.zone.clear();
         node.link_up = false;
         node.jobs.clear();
         node.marks.manual_at_ms = None;

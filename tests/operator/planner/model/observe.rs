@@ -231,6 +231,7 @@ impl World {
             bus_port: 16379,
             hostname: format!("{}.cache-nodes.shop.svc.cluster.local", node.pod),
             external: Some(node.external.clone()),
+            zone: Some(node.zone.clone()),
             peers,
             ..self.state_of_files(&node.pod)
         }

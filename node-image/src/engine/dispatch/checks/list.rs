@@ -139,8 +139,9 @@ const NO_MULTI: Check = Check {
 const ACL: Check = Check {
     decide: |core, request| {
         let context = if request.in_multi { "multi" } else { "toplevel" };
-        acl::check(core, request.id, request.command, request.args, context)
-            .map_err(|denied| Stop::Refuse(acl::refusal(denied, request.command)))
+        acl::check(core, request.id, request.command, request.args, context).map_err(|denied| {
+            Stop::Refuse(acl::refusal_for(core, request.id, denied, request.command, "NOPERM"))
+        })
     },
     is_idle: |_, client| client.user.is_unrestricted(),
     passes: None,

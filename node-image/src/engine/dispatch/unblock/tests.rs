@@ -1,10 +1,15 @@
 //! Which blocked clients a write serves, and how many commands that runs.
 
+use std::cell::Cell;
 use std::net::TcpStream;
 
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::core::tests::{connect, core, say};
+
+thread_local! {
+    pub(super) static RERUNS: Cell<usize> = const { Cell::new(0) };
+}
 
 struct Node {
     core: Core,
@@ -55,7 +60,8 @@ fn a_write_runs_only_the_waiters_that_it_serves_and_at_most_two_more() {
         let monitor = node.client(&["MONITOR"]);
         node.client(&[write]);
         assert_eq!(node.waiting(waiters), std::array::from_fn(|at| at >= served), "{wait}");
-        let runs = node.output(monitor).matches(wait.split(' ').next().unwrap()).count();
+        assert!(!node.output(monitor).contains(wait.split(' ').next().unwrap()), "{wait}");
+        let runs = RERUNS.take();
         assert!((served..=served + 2).contains(&runs), "{wait} ran {runs} times");
     }
 }

@@ -26,6 +26,10 @@ pub struct Series {
     samples: VecDeque<Sample>,
     /// The longest ever.
     pub longest_ms: u64,
+    /// The sum of all durations.
+    pub sum_ms: u64,
+    /// How often it happened.
+    pub count: u64,
 }
 
 impl Series {
@@ -36,6 +40,8 @@ impl Series {
 
     fn add(&mut self, at_s: i64, took_ms: u64) {
         self.longest_ms = self.longest_ms.max(took_ms);
+        self.sum_ms = self.sum_ms.saturating_add(took_ms);
+        self.count += 1;
         if let Some(last) = self.samples.back_mut()
             && last.at_s == at_s
         {

@@ -84,7 +84,7 @@ fn whole(
     for _ in 0..count {
         let (len, first) = header(buffer, at, b'$')?;
         let end = first + len;
-        if len > limits.bulk_bytes_max || buffer.len() < end + 2 {
+        if len > limits.bulk_bytes_max || buffer.get(end..end + 2)? != b"\r\n" {
             return None;
         }
         args.push(first..end);

@@ -1,0 +1,50 @@
+//! The commands and categories of Redis 8.8 and Valkey 9.1 that the node does not have.
+//!
+//! ACL rules may name them, so that those servers' ACL files load. Such a rule changes nothing.
+
+/// The commands, separated by spaces, with the reason or the alternative.
+pub const COMMANDS: &[(&str, &str)] = &[
+    (
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
+         armset arnext arop arring arscan arseek arset",
+        "Arrays are not supported.",
+    ),
+    (
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+        "Vector sets are not supported.",
+    ),
+    ("module|load module|loadex module|unload", "Modules are not supported."),
+    (
+        "cluster|migration cluster|syncslots trimslots",
+        "Use `CLUSTER MIGRATESLOTS` between Holdfast nodes.",
+    ),
+    (
+        "hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop",
+        "Use `CLUSTER SLOT-STATS` or `redis-cli --hotkeys`.",
+    ),
+    ("client|import-source", "There is no import mode; use `REPLICAOF`."),
+];
+
+/// Redis 6.2 names these in the rules that it saves.
+const FORMER: &str = "post host: stralgo";
+
+const CATEGORIES: &str = "@array @search @json @timeseries @bloom @cuckoo @cms @topk @tdigest";
+
+/// The prefixes of the commands of the modules that come with Redis 8.
+const MODULES: &str = "ft _ft json ts bf cf cms topk tdigest";
+
+/// Whether this is such a command or `@category`, in lower case.
+pub(super) fn is_absent(name: &str) -> bool {
+    let is_in = |list: &str, name| list.split(' ').any(|known| known == name);
+    match name.split_once('.') {
+        Some((module, rest)) => {
+            is_in(MODULES, module)
+                && rest.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        }
+        None => {
+            is_in(CATEGORIES, name)
+                || is_in(FORMER, name)
+                || COMMANDS.iter().any(|(names, _)| is_in(names, name))
+        }
+    }
+}
