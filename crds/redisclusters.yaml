@@ -379,6 +379,11 @@ spec:
                     minimum: 0.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
+                  availability-zone:
+                    description: Not allowed.
+                    enum:
+                    - none (the operator sets it to the zone of each pod)
+                    x-kubernetes-preserve-unknown-fields: true
                   bgsave_cpulist:
                     description: CPUs for the snapshot thread; empty uses `server_cpulist`.
                     x-kubernetes-preserve-unknown-fields: true
@@ -616,6 +621,15 @@ spec:
                     minimum: 0.0
                     pattern: ^[0-9.]
                     x-kubernetes-int-or-string: true
+                  hash-seed:
+                    description: Not allowed.
+                    enum:
+                    - none (the nodes of a cluster share a seed already)
+                    x-kubernetes-preserve-unknown-fields: true
+                  hide-user-data-from-log:
+                    description: Replace key names, command arguments and other quoted text in log lines with `*redacted*`.
+                    pattern: ^(yes|no|true|false)$|[A-Z]
+                    x-kubernetes-preserve-unknown-fields: true
                   hll-sparse-max-bytes:
                     description: Maximum size of a sparse HyperLogLog.
                     minimum: 0.0
@@ -636,6 +650,11 @@ spec:
                     enum:
                     - none (safe failovers rely on it; see spec.failover)
                     x-kubernetes-preserve-unknown-fields: true
+                  holdfast-lua-memory-limit:
+                    description: Memory that Lua may use for scripts, and again for functions.
+                    minimum: 16777216.0
+                    pattern: ^[0-9.]
+                    x-kubernetes-int-or-string: true
                   holdfast-memory-limit:
                     description: Not allowed.
                     enum:
@@ -656,6 +675,10 @@ spec:
                     enum:
                     - none (the operator manages the nodes through it)
                     x-kubernetes-preserve-unknown-fields: true
+                  holdfast-rdb-dialect:
+                    description: 'Format of expiring hash fields in snapshots and DUMP: that of Valkey 9 and Holdfast 0.1.0, or that of Redis 7.4 and later.'
+                    pattern: ^(valkey|redis)$|[A-Z]
+                    type: string
                   holdfast-script-instructions-max:
                     description: Number of Lua instructions after which a script fails; 0 means no limit.
                     minimum: 0.0
@@ -682,7 +705,7 @@ spec:
                     - none (it would read other files)
                     x-kubernetes-preserve-unknown-fields: true
                   io-threads:
-                    description: 'Ignored, with a warning above 1: one thread handles all commands and their I/O.'
+                    description: 'Ignored: one thread handles all commands and their I/O; add shards to use more CPUs.'
                     maximum: 128.0
                     minimum: 1.0
                     pattern: ^-?[0-9]+$
@@ -721,7 +744,7 @@ spec:
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   lazyfree-lazy-server-del:
-                    description: 'Ignored: large values are always freed lazily.'
+                    description: Propagate the deletions of RESTORE and SPOP as UNLINK instead of DEL. Large values are always freed lazily.
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   lazyfree-lazy-user-del:
@@ -889,7 +912,7 @@ spec:
                     description: 'Ignored: the process title never changes.'
                     x-kubernetes-preserve-unknown-fields: true
                   propagation-error-behavior:
-                    description: Whether a replica exits when a replicated command fails. The failure is always logged.
+                    description: Whether a replica exits when a replicated command fails. With `ignore`, it drops the link and requests a full synchronization.
                     pattern: ^(ignore|panic|panic-on-replicas)$|[A-Z]
                     type: string
                   protected-mode:
@@ -1125,6 +1148,18 @@ spec:
                     description: Refuse writes after a snapshot has failed.
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
+                  stream-idmp-duration:
+                    description: Seconds for which a stream remembers a message of XADD IDMP, unless XCFGSET says otherwise.
+                    maximum: 86400.0
+                    minimum: 1.0
+                    pattern: ^-?[0-9]+$
+                    x-kubernetes-int-or-string: true
+                  stream-idmp-maxsize:
+                    description: Messages that a stream remembers for each producer, unless XCFGSET says otherwise.
+                    maximum: 10000.0
+                    minimum: 1.0
+                    pattern: ^-?[0-9]+$
+                    x-kubernetes-int-or-string: true
                   stream-node-max-bytes:
                     description: Maximum size of a stream node; 0 means no limit.
                     minimum: 0.0

@@ -259,11 +259,8 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             vec![command(on, &["CLUSTER", "MEET", &other.ip, &port, &bus_port])]
         }
         Step::Forget { on, node_id } | Step::GiveUp { on, node_id, .. } => {
-            vec![command_or(
-                on,
-                &["CLUSTER", "FORGET", &node_id.to_string()],
-                &["ERR Unknown node"],
-            )]
+            let id = node_id.to_string();
+            vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
         Step::Abandon { on, node_id } => {
             let id = node_id.to_string();
@@ -300,10 +297,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             vec![command_of(source, ["CLUSTER", "MIGRATESLOTS"], words, target)]
         }
         Step::RepairSlots { on, slots, action } => repair(on, slots, *action),
-        Step::CancelMigrations { source } => {
-            let words = ["CLUSTER", "CANCELSLOTMIGRATIONS"];
-            vec![command_or(source, &words, &["ERR No migrations ongoing"])]
-        }
+        Step::CancelMigrations { source } => vec![cancel_migrations(source)],
         Step::Record(_)
         | Step::AddFinalizer
         | Step::RemoveFinalizer
@@ -324,6 +318,10 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         | Step::GrowVolume { .. }
         | Step::DeleteVolume { .. } => Vec::new(),
     }
+}
+
+fn cancel_migrations(on: &Address) -> Effect {
+    command_or(on, &["CLUSTER", "CANCELSLOTMIGRATIONS"], &["ERR No migrations ongoing"])
 }
 
 fn voters(on: &Address, arbiters: Option<[NodeId; 3]>) -> Effect {

@@ -154,7 +154,10 @@ const SETTINGS: [(&str, &str); 6] = [
 ];
 
 fn describe_settings(client: &mut Client) -> Surface {
-    let mut lines: Surface = items(&client.call("ACL LIST")).iter().map(text).collect();
+    // Every release checks payloads. Later ones show that default as a flag, as Redis 7.2 does.
+    let without_default = |user: String| user.replace(" sanitize-payload", "");
+    let mut lines: Surface =
+        items(&client.call("ACL LIST")).iter().map(text).map(without_default).collect();
     lines.extend(SETTINGS.map(|(name, _)| show(&client.call(&format!("CONFIG GET {name}")))));
     client.call("AUTH app second");
     lines
