@@ -20,8 +20,8 @@ fn step(node: &Server, scan: &str, cursor: &str, found: &mut Vec<String>) -> Str
 
 fn switch_over(cluster: &Cluster) {
     cluster.wait_ok();
-    until("the replica is primary", || {
-        cluster.nodes[1].ask("CLUSTER FAILOVER");
+    cluster.nodes[1].switch_over();
+    until("it accepts writes", || {
         (cluster.nodes[1].ask(&format!("SET {KEY} 1")) == "OK").then_some(())
     });
 }

@@ -88,6 +88,16 @@ impl Server {
         connection
     }
 
+    /// Makes this replica the primary. The primary briefly ignores a restarted replica as a
+    /// possible duplicate, so the request is repeated, as the operator does.
+    pub(crate) fn switch_over(&self) {
+        until("it is the primary", || {
+            self.control().text("CLUSTER FAILOVER");
+            let is_primary = || self.state().primary_id.is_empty().then_some(());
+            holdfast_testkit::poll(Duration::from_secs(6), is_primary)
+        });
+    }
+
     /// `HOLDFAST STATE`, parsed.
     pub(crate) fn state(&self) -> holdfast_wire::state::NodeState {
         serde_json::from_str(&self.control().text("HOLDFAST STATE")).unwrap()

@@ -192,8 +192,7 @@ fn a_replica_with_fewer_databases_keeps_each_key_in_its_own() {
     run(&mut client, &[("SELECT 9", "OK"), ("SET a 9", "OK"), ("MOVE a 12", "1")]);
     run(&mut client, &[("FLUSHDB", "OK"), ("WAIT 1 0", "1")]);
     let new = &cluster.nodes[1];
-    assert_eq!(new.control().text("CLUSTER FAILOVER"), "OK");
-    eventually("it is the primary", || new.state().primary_id.is_empty());
+    new.switch_over();
     wait_ok(&cluster);
     let mut client = new.open();
     run(&mut client, &[("GET kept", "0"), ("SELECT 6", "OK"), ("GET synced", "6")]);
