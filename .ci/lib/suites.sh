@@ -1,33 +1,44 @@
 # shellcheck shell=bash
-# Runs Redis 7.0's own Tcl suite against a node. See tests/compat/suites/README.md.
+# Runs the Tcl suites of Redis 7.0 and Valkey 8.1 against a node. See tests/compat/suites/README.md.
 
 SUITES=$ROOT/tests/compat/suites
-cat tests/compat/conformance/excused.txt "$SUITES/reference/fails-on-reference.txt" >"$OUT/excused.txt"
+cat tests/compat/conformance/excused{,-superseded}.txt "$SUITES/reference/fails-on-reference.txt" >"$OUT/excused.txt"
 
-# Redis 7.0 has no listpack encoding for sets, so that is switched off.
 FOR_SUITE="--save '' --enable-debug-command yes --enable-protected-configs yes"
-FOR_SUITE+=" --set-max-listpack-entries 0"
+# Each suite expects the defaults of its own server.
+FOR_REDIS="$FOR_SUITE --set-max-listpack-entries 0"
+FOR_VALKEY=$FOR_SUITE$(printf ' --lazyfree-lazy-%s yes' expire eviction server-del user-del user-flush)
+VALKEY=(--suite valkey --skip-file "$ROOT/tests/compat/conformance/excused-valkey.txt")
 
-# suite_on_server NODE [OPTION...]: against a running node, standalone and in cluster mode at once.
-suite_on_server() {
-  local single cluster rc=0 server="$1 --bind 127.0.0.1 --port {port} --dir {dir} $FOR_SUITE"
-  local run=("$SUITES/redis-tcl" --tries 3 --skip-file "$OUT/excused.txt" "${@:2}")
-  "${run[@]}" --server "$server" --out "$OUT/tcl" >"$OUT/tcl.log" 2>&1 &
+# in_both_modes NAME SERVER [OPTION...]: against a running node, standalone and in cluster mode at once.
+in_both_modes() {
+  local single cluster rc=0 out=$OUT/$1 server="$2 --bind 127.0.0.1 --port {port} --dir {dir}"
+  local run=("$SUITES/redis-tcl" --tries 3 "${@:3}")
+  "${run[@]}" --server "$server" --out "$out" >"$out.log" 2>&1 &
   single=$!
-  "${run[@]}" --cluster --server "$server --cluster-enabled yes" --out "$OUT/tcl-cluster" \
-    >"$OUT/tcl-cluster.log" 2>&1 &
+  "${run[@]}" --cluster --server "$server --cluster-enabled yes" --out "$out-cluster" >"$out-cluster.log" 2>&1 &
   cluster=$!
   wait $single || rc=$?
   wait $cluster || rc=$?
-  tail -n 25 "$OUT/tcl.log" "$OUT/tcl-cluster.log"
+  tail -n 25 "$out.log" "$out-cluster.log"
   return $rc
+}
+
+# suite_on_server NODE [OPTION...]
+suite_on_server() { in_both_modes tcl "$1 $FOR_REDIS" --skip-file "$OUT/excused.txt" "${@:2}"; }
+
+# valkey_suite NODE [OPTION...]: also runs the ACL and auth files, which start their own nodes.
+valkey_suite() {
+  in_both_modes valkey "$1 $FOR_VALKEY" "${VALKEY[@]}" "${@:2}"
+  "$SUITES/redis-tcl-spawn" "${VALKEY[@]}" --server "$1" --out "$OUT/valkey-spawn" --tries 3 \
+    --only unit/{acl,acl-v2,auth}
 }
 
 # suite_through_replica NODE [OPTION...]: in standalone mode, through a replica that relays.
 suite_through_replica() {
   cat "$OUT/excused.txt" tests/compat/conformance/excused-relayed.txt >"$OUT/excused-relayed.txt"
   "$SUITES/redis-tcl" --tries 3 --skip-file "$OUT/excused-relayed.txt" --out "$OUT/tcl-relayed" \
-    --server "$SUITES/relayed $1 {port} {dir} $FOR_SUITE" "${@:2}"
+    --server "$SUITES/relayed $1 {port} {dir} $FOR_REDIS" "${@:2}"
 }
 
 # suite_spawning NODE FILE...: the suite starts, stops and restarts the nodes itself.

@@ -1,4 +1,4 @@
-# Sourced by `run` and `suites`: a cluster of three shards with a replica each on loopback.
+# Sourced by the scripts here: a cluster of three shards with a replica each on loopback.
 #
 # Wants BIN, the node's binary, and BASE, the first of six ports; makes DIR, and ends the nodes and
 # removes DIR when the script ends.
