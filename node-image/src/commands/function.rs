@@ -201,8 +201,7 @@ fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     }
     let core = &mut *ctx.core;
     let name = core.functions.load(&core.config, source, replace, ctx.origin)?;
-    // A replica without the `server` table would skip the library and acknowledge it.
-    if String::from_utf8_lossy(source).contains("server.register_function") {
+    if uses_server_table(source) {
         ctx.effect_needs(Feature::Redis8);
     }
     ctx.effect_verbatim();
@@ -282,12 +281,18 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     })?;
     let core = &mut *ctx.core;
     core.functions.put(&core.config, &sources, existing, ctx.origin)?;
-    if super::generic::dump::is_recent(payload) {
+    if super::generic::dump::is_recent(payload) || sources.iter().any(|one| uses_server_table(one))
+    {
         ctx.effect_needs(Feature::Redis8);
     }
     ctx.effect_verbatim();
     ctx.reply.ok();
     Ok(Outcome::Done)
+}
+
+/// A replica without the `server` table would skip such a library and acknowledge it.
+fn uses_server_table(source: &[u8]) -> bool {
+    String::from_utf8_lossy(source).contains("server.register_function")
 }
 
 fn list(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {

@@ -30,7 +30,9 @@ pub(super) fn kill(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Command
 fn everybody(core: &Core) -> impl Iterator<Item = &Client> {
     let follows = core.replication.following.as_ref().is_some_and(|link| link.is_connected());
     let primary = core.clients.get(core.primary_client).filter(|_| follows);
-    primary.into_iter().chain(core.clients.iter())
+    // A client that has hung up and is owed nothing is only removed at the end of the turn.
+    let has_left = |one: &Client| one.half_closed && one.close_after_reply && one.output.is_empty();
+    primary.into_iter().chain(core.clients.iter().filter(move |client| !has_left(client)))
 }
 
 fn matching(core: &Core, filter: &Filter) -> Vec<ClientId> {

@@ -4,6 +4,7 @@ use holdfast_store::number::parse_i64;
 
 use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx};
+use crate::engine::replication::features::Feature;
 
 /// The error when `numfields` does not match the number of fields.
 pub(super) const NOT_AS_MANY: CommandError = CommandError::new(
@@ -42,7 +43,7 @@ pub(super) fn with_options<'a, O>(
     let Some(end) = end.filter(|end| args.get(*end).is_some_and(is_option)) else {
         return Ok((parse(&args[from..place])?, behind(args, place, width, NOT_AS_MANY)?));
     };
-    ctx.request_needs_redis_8();
+    ctx.request_needs(Feature::Redis8);
     let options = parse(&[&args[from..place], &args[end..]].concat())?;
     Ok((options, behind(&args[..end], place, width, NOT_AS_MANY)?))
 }

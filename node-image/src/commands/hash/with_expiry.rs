@@ -96,6 +96,7 @@ fn at_ms(ctx: &Ctx<'_>, expiry: Expiry<'_>) -> Result<Option<i64>, CommandError>
 
 /// `HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value...`
 pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    ctx.request_needs(Feature::Valkey9);
     let key = args[1];
     let (options, pairs) =
         fields::with_options(ctx, args, (2, 2), |args| Options::parse(args, true))?;
@@ -216,6 +217,7 @@ fn write_all(ctx: &mut Ctx<'_>, values: &[Option<Vec<u8>>]) {
 
 /// `HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field...`
 pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    ctx.request_needs(Feature::Valkey9);
     let key = args[1];
     let (options, fields) =
         fields::with_options(ctx, args, (2, 1), |args| Options::parse(args, false))?;
@@ -266,6 +268,7 @@ pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `HGETDEL key FIELDS n field...`
 pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    ctx.request_needs(Feature::Valkey9);
     let key = args[1];
     let fields = fields::at(args, 2, NOT_AS_MANY)?;
     ctx.keys().hash(key)?;

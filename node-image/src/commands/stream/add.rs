@@ -130,7 +130,7 @@ impl<'a> Options<'a> {
         match self.references {
             Some((References::Keep, at)) => {
                 args.remove(at);
-                ctx.request_needs_redis_8();
+                ctx.request_needs(Feature::Redis8);
             }
             Some(_) => ctx.effect_needs(Feature::Redis8),
             None => {}

@@ -11,6 +11,7 @@ use crate::commands::parse::{count_from_one, is_word};
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
 
 const NOT_FOUND: i64 = -1;
 const DELETED: i64 = 1;
@@ -80,7 +81,7 @@ impl<'a> Changes<'a> {
     }
 
     fn propagate(&self, ctx: &mut Ctx<'_>, key: &[u8]) {
-        ctx.request_needs_redis_8();
+        ctx.request_needs(Feature::Redis8);
         for (group, ids) in &self.acknowledged {
             ctx.effect(&[&[b"XACK", key, group], &ids[..]].concat());
             ctx.touched_inside(key);

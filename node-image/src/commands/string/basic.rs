@@ -12,6 +12,7 @@ use crate::commands::parse::{integer, is_word};
 use crate::commands::{CommandError, Ctx, KeyUse, Outcome};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::replication::features::Feature;
 
 /// The expiry option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -174,9 +175,8 @@ pub(super) fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
     }
     if let Some((comparison, at)) = options.comparison {
-        if comparison != Comparison::EQUAL {
-            ctx.request_needs_redis_8();
-        }
+        let is_equal = comparison == Comparison::EQUAL;
+        ctx.request_needs(if is_equal { Feature::Valkey9 } else { Feature::Redis8 });
         if !comparison.holds(ctx, key, args[at])? {
             if !options.give_old {
                 ctx.reply.null();

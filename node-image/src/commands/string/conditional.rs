@@ -9,6 +9,7 @@ use super::basic::{Expiry, ExpiryOption, delete, store_keeping_expiry, store_str
 use crate::commands::parse::is_word;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::replication::features::Feature;
 
 /// IFEQ, IFNE, IFDEQ or IFDNE.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +61,7 @@ pub(super) fn digest(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `DELIFEQ key value`
 pub(super) fn delifeq(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    ctx.request_needs(Feature::Valkey9);
     let is_deleted = Comparison::EQUAL.holds(ctx, args[1], args[2])? && delete(ctx, args[1]);
     ctx.reply.integer(i64::from(is_deleted));
     DONE
@@ -80,7 +82,7 @@ pub(super) fn delex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
         _ => return Err(CommandError::wrong_arity("delex")),
     };
-    ctx.request_needs_redis_8();
+    ctx.request_needs(Feature::Redis8);
     let is_deleted = holds && delete(ctx, key);
     ctx.reply.integer(i64::from(is_deleted));
     DONE
@@ -122,6 +124,7 @@ impl Options {
 
 /// `MSETEX numkeys key value... [NX|XX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`: all of them, or none.
 pub(super) fn msetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    ctx.request_needs(Feature::Valkey9);
     const NUMKEYS: CommandError = CommandError::new("ERR invalid numkeys value or out of range");
     let number = parse_i64(args[1]).and_then(|number| i32::try_from(number).ok());
     let number = usize::try_from(number.unwrap_or(0)).unwrap_or(0);

@@ -183,8 +183,10 @@ fn read(
             core.store.look_ahead(0, left.as_slice().iter().filter_map(|(one, _)| key_of(one)));
             for (loaded, end) in left.by_ref().take(LOOK_AHEAD_MAX) {
                 let end = end.filter(|_| matches!(loaded, Loaded::Command(_)));
-                take(core, loaded, over)
-                    .map_err(|why| BootError::Content(why + &advice(ahead.last_file().zip(end))))?;
+                take(core, loaded, over).map_err(|why| {
+                    let advice = advice(&why, ahead.last_file().zip(end));
+                    BootError::Content(why + &advice)
+                })?;
             }
             if turned.elapsed() >= TURN_BUDGET {
                 turn(core);
@@ -214,7 +216,10 @@ fn key_of(loaded: &Loaded) -> Option<&[u8]> {
 
 /// Explains how to start without a failing command. Only for the last file, because truncating an
 /// earlier one would leave a gap.
-fn advice(place: Option<(&Path, u64)>) -> String {
+fn advice(why: &str, place: Option<(&Path, u64)>) -> String {
+    if why.ends_with("DB index is out of range") {
+        return "; check `databases` and `cluster-enabled`".to_owned();
+    }
     let Some((path, end)) = place else { return String::new() };
     format!(
         ". A replica or a backup may have newer data; `holdfast-node check-aof --fix --before={} \

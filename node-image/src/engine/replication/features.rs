@@ -23,14 +23,17 @@ pub(crate) enum Feature {
     FieldExpiry,
     /// RDB versions 12 to 14, and the commands and options of Redis 8.8.
     Redis8,
+    /// The commands and options of Valkey 9.
+    Valkey9,
 }
 
 impl Feature {
-    const ALL: [Self; 2] = [Self::FieldExpiry, Self::Redis8];
+    const ALL: [Self; 3] = [Self::FieldExpiry, Self::Redis8, Self::Valkey9];
 
     fn is_in_data(self, core: &Core) -> bool {
         let store = &core.store;
         match self {
+            Self::Valkey9 => false,
             Self::FieldExpiry => store.has_expiring_fields(),
             Self::Redis8 => {
                 store.has_extended_streams()
@@ -43,7 +46,7 @@ impl Feature {
     fn suits(self, replica: &Replica) -> bool {
         replica.snapshot_only
             || match self {
-                Self::FieldExpiry => replica.holds_fields,
+                Self::FieldExpiry | Self::Valkey9 => replica.holds_fields,
                 Self::Redis8 => replica.knows_redis_8,
             }
     }
@@ -52,6 +55,9 @@ impl Feature {
         match self {
             Self::FieldExpiry => {
                 "the data has hashes with field expiry, which require a replica of Holdfast or Valkey 9"
+            }
+            Self::Valkey9 => {
+                "commands of Valkey 9 are in use, which require a replica of Holdfast or Valkey 9"
             }
             Self::Redis8 => {
                 "commands or formats of Redis 8 are in use, which require a replica of Holdfast after 0.1.0"
@@ -80,11 +86,11 @@ impl Ctx<'_> {
         self.core.replication.feed.uses[feature as usize].is_recent = true;
     }
 
-    /// Records that this request has syntax of Redis 8, although its effects have not. A replayed
+    /// Records that this request needs a feature, although its effects do not. A replayed
     /// request reaches this node's own replicas unchanged.
-    pub(crate) fn request_needs_redis_8(&mut self) {
+    pub(crate) fn request_needs(&mut self, feature: Feature) {
         if self.is_replay() {
-            self.effect_needs(Feature::Redis8);
+            self.effect_needs(feature);
         }
     }
 }
@@ -181,6 +187,25 @@ mod tests {
             let (again, _its) = follow(&mut core, version, start);
             let stage = core.replication.feed.of(again, 0).stage;
             assert_eq!(stage == Stage::Online, stays, "{version}");
+        }
+    }
+
+    #[test]
+    fn a_request_of_valkey_9_is_not_forwarded_to_a_replica_that_lacks_it() {
+        for request in [
+            "MSETEX 1 k v",
+            "SET k w IFEQ v",
+            "DELIFEQ k v",
+            "HSETEX h FIELDS 1 f v",
+            "HGETEX h PERSIST FIELDS 1 f",
+            "HGETDEL h FIELDS 1 f",
+        ] {
+            let mut core = core();
+            let _replicas = ["8.1.0", "9.1.0"].map(|version| follow(&mut core, version, 0));
+            let args: Vec<_> = request.split(' ').map(str::as_bytes).collect();
+            core.try_replicated(&args, &holdfast_wire::resp::request::encode(&args)).unwrap();
+            replication::on_turn(&mut core);
+            assert_eq!(core.replication.feed.count_online(), 1, "{request}");
         }
     }
 

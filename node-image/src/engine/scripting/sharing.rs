@@ -32,7 +32,8 @@ impl Sharing {
     }
 
     pub(super) fn flush(&mut self) {
-        *self = Self { owes_flush: self.owes_flush || self.sent > 0, ..Self::default() };
+        // After a promotion, replicas have scripts that this node has not sent.
+        *self = Self { owes_flush: self.owes_flush || !self.loaded.is_empty(), ..Self::default() };
     }
 
     fn next_request(&mut self) -> Option<Vec<u8>> {
