@@ -8,6 +8,8 @@ FOR_SUITE="--save '' --enable-debug-command yes --enable-protected-configs yes"
 # Each suite expects the defaults of its own server.
 FOR_REDIS="$FOR_SUITE --set-max-listpack-entries 0"
 FOR_VALKEY=$FOR_SUITE$(printf ' --lazyfree-lazy-%s yes' expire eviction server-del user-del user-flush)
+# These two check outside any test that small lists are quicklists. Valkey's suite has both files.
+SUPERSEDED=(--without unit/sort unit/type/list)
 VALKEY=(--suite valkey --skip-file "$ROOT/tests/compat/conformance/excused-valkey.txt")
 
 # in_both_modes NAME SERVER [OPTION...]: against a running node, standalone and in cluster mode at once.
@@ -25,7 +27,7 @@ in_both_modes() {
 }
 
 # suite_on_server NODE [OPTION...]
-suite_on_server() { in_both_modes tcl "$1 $FOR_REDIS" --skip-file "$OUT/excused.txt" "${@:2}"; }
+suite_on_server() { in_both_modes tcl "$1 $FOR_REDIS" "${SUPERSEDED[@]}" --skip-file "$OUT/excused.txt" "${@:2}"; }
 
 # valkey_suite NODE [OPTION...]: also runs the ACL and auth files, which start their own nodes.
 valkey_suite() {
@@ -37,7 +39,7 @@ valkey_suite() {
 # suite_through_replica NODE [OPTION...]: in standalone mode, through a replica that relays.
 suite_through_replica() {
   cat "$OUT/excused.txt" tests/compat/conformance/excused-relayed.txt >"$OUT/excused-relayed.txt"
-  "$SUITES/redis-tcl" --tries 3 --skip-file "$OUT/excused-relayed.txt" --out "$OUT/tcl-relayed" \
+  "$SUITES/redis-tcl" "${SUPERSEDED[@]}" --tries 3 --skip-file "$OUT/excused-relayed.txt" --out "$OUT/tcl-relayed" \
     --server "$SUITES/relayed $1 {port} {dir} $FOR_REDIS" "${@:2}"
 }
 

@@ -290,7 +290,7 @@ impl Open {
                 Some(Item::Library(source)) => self.libraries.push(source),
                 Some(Item::Sizes { .. }) => {}
                 Some(Item::Empty { key }) => {
-                    tracing::info!("skipping empty key: '{}'", key.escape_ascii());
+                    tracing::info!("skipping empty key: {}", key.escape_ascii());
                     self.empty_keys += 1;
                 }
                 // A legacy AOF may have commands after its RDB preamble.

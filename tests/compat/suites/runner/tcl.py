@@ -86,6 +86,7 @@ def common_options(p: argparse.ArgumentParser) -> None:
     p.add_argument(
         "--single", action="append", metavar="FILE", help="the same, one at a time, repeatable"
     )
+    p.add_argument("--without", nargs="+", default=[], metavar="FILE", help="not these files")
     p.add_argument(
         "--test",
         action="append",
@@ -122,7 +123,7 @@ def chosen(args: argparse.Namespace, units: list[str]) -> list[str]:
     picked = [u.removeprefix("tests/").removesuffix(".tcl") for u in picked]
     if unknown := [u for u in picked if u not in units]:
         sys.exit(f"no such file in the suite: {' '.join(unknown)}")
-    return picked or units
+    return [u for u in picked or units if u not in args.without]
 
 
 def limit_for(args: argparse.Namespace, unit: str, ref: Reference) -> float:
