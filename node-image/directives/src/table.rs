@@ -88,6 +88,10 @@ directives! {
         "With `holdfast-mode standalone`, a port that serves reads locally and refuses writes. It is open only while `port` is; 0 disables it.";
     TlsReadPort "tls-read-port" "" PORT, "0", Live,
         "The same as `read-port` with TLS. It is open only while `tls-port` is; 0 disables it.";
+    HoldfastLogMarks "holdfast-log-marks" "" K::YesNo, "no", Live,
+        "In cluster mode, add the time and the shard's slots to the replication stream once a second. Backups need this.";
+    HoldfastBootstrap "holdfast-bootstrap" "" K::YesNo, "no", Live,
+        "Accept a restore or an import. Meanwhile clients get LOADING, and keys neither expire nor are evicted.";
     HoldfastPodUid "holdfast-pod-uid" "" K::Text, "", Start, "UID of the node's pod.";
     ClusterAllowForeignNodes "cluster-allow-foreign-nodes" "" K::YesNo, "no", Live,
         "Allow nodes without a cluster id, such as Redis and Valkey servers, to join.";

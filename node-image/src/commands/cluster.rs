@@ -264,11 +264,12 @@ fn must_be_cluster(ctx: &Ctx<'_>) -> Result<(), CommandError> {
 }
 
 /// Forwards a subcommand to the cluster state machine on the bus thread.
-fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+pub(super) fn ask_bus(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let command = parse(args.get(1..).unwrap_or_default());
     // Standalone mode needs this one for a manual recovery.
     let recovers = matches!(command, Ok(ClusterCommand::Failover(_)));
-    if !(recovers && ctx.core.is_cluster()) {
+    let is_internal = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"holdfast"));
+    if !((recovers || is_internal) && ctx.core.is_cluster()) {
         must_be_cluster(ctx)?;
     }
     let command = command.map_err(|error| match error {

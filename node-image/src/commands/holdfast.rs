@@ -4,6 +4,8 @@
 //! one is set, and uses the subcommands described in `engine/migration/import.rs`. The operator's
 //! commands use the control port instead.
 
+mod agent;
+
 use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_cluster::command::parse::slot_ranges;
@@ -87,6 +89,56 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of replicas",
         summary: "Lists the connected replicas that belong to this shard, in the format of INFO.",
         handler: replicas,
+        ..SUB
+    },
+    Command {
+        name: "position",
+        arity: 2,
+        complexity: "O(1)",
+        summary: "Returns the replication position for the backup agent, as JSON.",
+        handler: agent::position,
+        ..SUB
+    },
+    Command {
+        name: "nodes",
+        arity: 2,
+        complexity: "O(N) where N is the number of nodes",
+        summary: "Returns CLUSTER NODES, also in standalone mode.",
+        handler: super::cluster::ask_bus,
+        ..SUB
+    },
+    Command {
+        name: "load-begin",
+        arity: 2,
+        flags: SUB.flags.and(Flags::WRITE),
+        complexity: "O(1)",
+        summary: "Deletes all data and starts a restore or an import on this connection.",
+        handler: agent::begin,
+        ..SUB
+    },
+    Command {
+        name: "load",
+        arity: 3,
+        flags: SUB.flags.and(Flags::WRITE).and(Flags::DENYOOM).and(Flags::SKIP_SLOWLOG),
+        complexity: "O(N) where N is the size of the received data",
+        summary: "Applies a batch of a restore or an import.",
+        handler: agent::load,
+        ..SUB
+    },
+    Command {
+        name: "load-dump",
+        arity: 4,
+        complexity: "O(N) where N is the size of the value",
+        summary: "Returns a key's value and expiry time during an import.",
+        handler: agent::dump,
+        ..SUB
+    },
+    Command {
+        name: "load-end",
+        arity: 2,
+        complexity: "O(1)",
+        summary: "Admits clients after a restore or an import.",
+        handler: agent::end,
         ..SUB
     },
     Command {

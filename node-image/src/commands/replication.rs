@@ -1,6 +1,7 @@
 //! PSYNC, SYNC, REPLCONF, REPLICAOF, ROLE and FAILOVER.
 
 use holdfast_store::number::parse_i64;
+use holdfast_wire::log_mark;
 
 use super::parse::is_word;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
@@ -140,6 +141,8 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
                 announcements::hear(ctx.core, value);
             } else if name.eq_ignore_ascii_case(b"holdfast-leaving") {
                 announcements::hear_promises(ctx.core, value);
+            } else if *name == log_mark::NAME.as_bytes() {
+                ctx.core.replication.marks.receive(value);
             }
         }
         return Ok(Outcome::Done);
@@ -186,6 +189,7 @@ fn note(ctx: &mut Ctx<'_>, name: &[u8], value: &[u8]) -> Result<(), CommandError
             let major = text(value).split('.').next().and_then(|major| major.parse::<u32>().ok());
             replica.holds_fields = major.is_some_and(|major| major >= 9);
         }
+        b"holdfast-observer" => replica.is_observer = true,
         b"rdb-only" => replica.snapshot_only = true,
         b"rdb-filter-only" => replica.parts = read_parts(value)?,
         b"getack" => {}

@@ -88,6 +88,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     if before.lame && !core.routing.lame && core.routing.my_primary.is_none() {
         persistence::data_marker::on_loss_accepted(core);
     }
+    replication::marks::on_routing(core);
     migration::on_routing(core);
     if !core.routing.ok {
         write_lease::give_up(core);

@@ -405,6 +405,7 @@ impl Core {
     pub fn end_unit(&mut self) {
         self.collect_expired();
         if !self.unit.is_empty() {
+            replication::marks::before_effects(self);
             self.log.append_unit(&mut self.unit);
         }
         self.current_slot = None;
@@ -417,6 +418,7 @@ impl Core {
         let hides = self.replication.is_replica()
             || self.pauses.writes_paused(self.now_ms)
             || boot::is_loading(self)
+            || self.config.yes(Name::HoldfastBootstrap)
             || replication::may_have_to_follow(self)
             || (self.is_cluster() && !self.routing.ok);
         let rule = if hides { ExpiryRule::Hide } else { ExpiryRule::Delete };

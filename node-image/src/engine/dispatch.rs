@@ -42,7 +42,7 @@ use spec::{Command, Flags};
 
 pub(crate) use checks::is_admitted;
 pub(crate) use input::{go_on, let_go_on};
-pub(crate) use replay::{replay, replay_checked, replay_imported};
+pub(crate) use replay::{replay, replay_checked, replay_imported, replay_with};
 pub(crate) use stream::Stream;
 pub use unblock::{count_waiting, expire_blocked, serve_touched, unblock};
 pub(crate) use unblock::{forget, redirect_blocked};

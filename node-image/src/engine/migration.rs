@@ -40,6 +40,7 @@
 //! which may block. The command thread never does.
 
 pub(crate) mod announcements;
+pub(crate) mod bootstrap;
 pub(crate) mod drain;
 pub(crate) mod export;
 pub(crate) mod import;
@@ -88,6 +89,8 @@ pub struct Migrations {
     pub exports: export::Exports,
     /// Slots being imported.
     pub imports: import::Imports,
+    /// A restore or an import.
+    pub(crate) bootstrap: Option<bootstrap::Load>,
     /// Keys that are still to be deleted.
     pub(crate) lost: lost_slots::LostSlots,
     /// The last announcement to replicas about stray keys and leaving slots.
@@ -200,6 +203,7 @@ pub(crate) fn forget_all(core: &mut Core) {
 
 /// A connection has ended.
 pub(crate) fn on_client_closed(core: &mut Core, id: ClientId) {
+    core.migrations.bootstrap.take_if(|load| load.client == id);
     import::on_client_closed(core, id);
 }
 

@@ -28,6 +28,7 @@ pub mod history;
 pub mod info;
 pub mod link;
 pub mod local_writes;
+pub(crate) mod marks;
 pub(crate) mod members;
 pub mod receive;
 mod refusal;
@@ -78,6 +79,7 @@ pub struct Replication {
     pub(crate) history: History,
     pub(crate) following: Option<link::PrimaryLink>,
     pub(crate) feed: feed::Feed,
+    pub(crate) marks: marks::Marks,
     pub(crate) waits: wait::Waits,
     pub(crate) own_keys: local_writes::LocalWrites,
     pub(crate) failover: Option<failover::Failover>,
@@ -112,6 +114,7 @@ impl Replication {
             history: History::new(fresh_id()),
             following: None,
             feed: feed::Feed::default(),
+            marks: marks::Marks::default(),
             waits: wait::Waits::default(),
             own_keys: local_writes::LocalWrites::default(),
             failover: None,
@@ -335,6 +338,7 @@ pub fn cron(core: &mut Core) {
     }
     begin_configured(core);
     ping(core);
+    marks::on_idle(core);
     link::cron(core);
     feed::cron(core);
     wait::cron(core);

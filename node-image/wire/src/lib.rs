@@ -3,10 +3,12 @@
 //! No I/O and no clock.
 
 #[deny(clippy::indexing_slicing)]
+pub mod backup_agent;
 pub mod bus;
 pub mod crc16;
 #[deny(clippy::indexing_slicing)]
 pub mod id;
+pub mod log_mark;
 pub mod passwords;
 #[deny(clippy::indexing_slicing)]
 pub mod resp;

@@ -14,6 +14,7 @@ impl Core {
     /// Restarts the log at this offset, after a full sync has replaced the data.
     pub fn restart_log(&mut self, offset: u64) {
         self.log.restart_at(offset);
+        self.replication.marks.forget();
         held_output::on_log_restarted(self);
     }
 
@@ -33,7 +34,8 @@ impl Core {
     ) -> Result<(), CommandError> {
         let id = self.primary_client;
         if args.is_empty() {
-            // A primary that was restarted has empty lines where its log had a PING.
+            // A primary that was restarted has empty lines where its log had a PING or a mark.
+            self.replication.marks.forget();
             self.log.append_raw(EntryKind::Filler, 0, None, raw);
             return Ok(());
         }

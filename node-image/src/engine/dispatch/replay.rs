@@ -100,7 +100,8 @@ pub(crate) fn replay_imported(
     })
 }
 
-fn replay_with(
+/// Runs a request if `admits` accepts its command and the slot of its first key.
+pub(crate) fn replay_with(
     core: &mut Core,
     id: ClientId,
     origin: Origin,

@@ -137,6 +137,7 @@ impl Memory {
         };
         let volatile = text.starts_with("volatile");
         let samples = config.size(Name::MaxmemorySamples);
+        let by = by.filter(|_| !config.yes(Name::HoldfastBootstrap));
         self.policy = by.map(|by| Eviction { by, volatile, samples });
         self.patience = patience(config.int(Name::MaxmemoryEvictionTenacity));
         self.client_bytes_max = memory::bound_of(config);

@@ -91,6 +91,11 @@ struct Import {
 pub struct Imports(Vec<Import>);
 
 impl Imports {
+    /// True for the connection of a migration's source.
+    pub(crate) fn has(&self, client: ClientId) -> bool {
+        self.0.iter().any(|import| import.client == client)
+    }
+
     /// The slots.
     pub(super) fn slots(&self) -> SlotSet {
         self.0.iter().fold(SlotSet::new(), |all, import| all.union(&import.slots))

@@ -45,6 +45,7 @@ impl Feature {
     /// A client that only stores the snapshot does not parse it.
     fn suits(self, replica: &Replica) -> bool {
         replica.snapshot_only
+            || replica.is_observer
             || match self {
                 Self::FieldExpiry | Self::Valkey9 => replica.holds_fields,
                 Self::Redis8 => replica.knows_redis_8,

@@ -14,7 +14,9 @@ use holdfast_wire::id::NodeId;
 use super::features;
 use super::from_file::{self, FromFile};
 use super::resume::stream_end;
-use super::sync::{Group, begin_waiting, catch_up, forget_groups, gather, give_up_slow};
+use super::sync::{
+    Group, begin_waiting, catch_up, forget_groups, gather, give_up_observers, give_up_slow,
+};
 use crate::config::Name;
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
@@ -74,6 +76,8 @@ pub struct Replica {
     pub holds_fields: bool,
     /// It understands the commands and formats of Redis 8.8.
     pub(crate) knows_redis_8: bool,
+    /// It is a backup agent. Nothing counts it as a replica, and nothing waits for it.
+    pub(crate) is_observer: bool,
     /// The loaded scripts have been queued for it.
     pub(crate) gets_scripts: bool,
     /// Offset up to which the stream was queued for it.
@@ -118,6 +122,10 @@ impl Feed {
 
     /// Replicas that have asked for the stream, in the order in which they came.
     pub fn asked(&self) -> impl Iterator<Item = &Replica> {
+        self.with_observers().filter(|replica| !replica.is_observer)
+    }
+
+    fn with_observers(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| replica.stage != Stage::Greeting)
     }
 
@@ -138,6 +146,7 @@ impl Feed {
                 knows_new_id: false,
                 holds_fields: false,
                 knows_redis_8: false,
+                is_observer: false,
                 gets_scripts: false,
                 given: 0,
                 acked: 0,
@@ -158,13 +167,13 @@ impl Feed {
 
     /// Replicas that get the stream.
     pub fn online(&self) -> impl Iterator<Item = &Replica> {
-        self.replicas.iter().filter(|replica| replica.stage == Stage::Online)
+        self.asked().filter(|replica| replica.stage == Stage::Online)
     }
 
     /// Online replicas, and those that have a copy and are catching up.
     pub fn with_copy(&self) -> impl Iterator<Item = &Replica> {
         let has_copy = |stage| matches!(stage, Stage::Online | Stage::Loaded(_) | Stage::FromFile);
-        self.replicas.iter().filter(move |replica| has_copy(replica.stage))
+        self.asked().filter(move |replica| has_copy(replica.stage))
     }
 
     /// Number of replicas that get the stream.
@@ -241,6 +250,12 @@ pub(super) fn continues(core: &mut Core, client: ClientId) -> Vec<u8> {
 
 /// Queues a replica for a full sync.
 pub(super) fn take_anew(core: &mut Core, client: ClientId) {
+    let replica = core.replication.feed.of(client, core.now_ms);
+    if replica.is_observer && !replica.snapshot_only {
+        replica.stage = Stage::Greeting;
+        core.push(client, b"-NOHISTORY The stream cannot be continued from that offset\r\n");
+        return core.close_after_reply(client);
+    }
     core.shared.stats.sync_full.add(1);
     let replica = core.replication.feed.of(client, core.now_ms);
     replica.stage = Stage::Waiting;
@@ -260,7 +275,9 @@ pub fn on_ack(core: &mut Core, client: ClientId, offset: u64, synced: Option<u64
     replica.acked = replica.acked.max(offset);
     replica.acked_ms = now_ms;
     replica.synced = replica.synced.max(synced.unwrap_or(0));
-    if let Stage::Loading(run) = replica.stage {
+    if let Stage::Loading(run) = replica.stage
+        && !replica.is_observer
+    {
         // Its output buffer is in use during this request. The rest follows at the end of the turn.
         replica.stage = Stage::Loaded(run);
     }
@@ -303,7 +320,7 @@ pub(super) fn push(core: &mut Core, client: ClientId, bytes: Vec<u8>) {
 
 /// Ends the connections of all replicas.
 pub fn close_all(core: &mut Core) {
-    let all: Vec<ClientId> = core.replication.feed.asked().map(|r| r.client).collect();
+    let all: Vec<ClientId> = core.replication.feed.with_observers().map(|r| r.client).collect();
     for client in all {
         core.close(client);
     }
@@ -322,7 +339,7 @@ pub(crate) fn close_costliest(core: &mut Core) -> bool {
         Some((client.output.len() + gathered, replica.client))
     };
     let usual = 2 * core.memory.allowance(USUAL_BYTES_MAX);
-    let costliest = feed.asked().filter_map(cost).max();
+    let costliest = feed.with_observers().filter_map(cost).max();
     let Some((bytes, client)) = costliest.filter(|(bytes, _)| *bytes > usual) else { return false };
     tracing::warn!(
         "Disconnecting replica {}: {bytes} bytes are pending for it, and the memory limit is near.",
@@ -351,6 +368,7 @@ pub fn on_turn(core: &mut Core) {
     if core.replication.feed.replicas.is_empty() {
         return;
     }
+    give_up_observers(core);
     gather(core);
     catch_up(core);
     from_file::on_turn(core);
@@ -367,13 +385,14 @@ fn stream(core: &mut Core) {
     // What a slow replica has no room for stays in the AOF.
     let has_room = |replica: &&Replica| {
         let unread = core.clients.get(replica.client).map_or(0, |client| client.output.len());
-        unread < core.memory.allowance(UNREAD_BYTES_MAX) || !core.persistence.keeps_log()
+        unread < core.memory.allowance(UNREAD_BYTES_MAX)
+            || !(core.persistence.keeps_log() || replica.is_observer)
     };
     let behind: Vec<(ClientId, u64)> = core
         .replication
         .feed
-        .online()
-        .filter(|replica| replica.given < end)
+        .with_observers()
+        .filter(|replica| replica.stage == Stage::Online && replica.given < end)
         .filter(has_room)
         .map(|replica| (replica.client, replica.given))
         .collect();

@@ -84,6 +84,8 @@ pub(super) struct Group {
     /// Offset up to which `since` reaches.
     until: u64,
     mark: Option<[u8; 40]>,
+    /// Observers get only the snapshot.
+    is_for_observers: bool,
     /// The header was sent.
     begun: bool,
     /// The whole snapshot, for replicas that need its length first.
@@ -124,7 +126,7 @@ pub(super) fn gather(core: &mut Core) {
     let bytes_max = hard.max(core.store.used_bytes().saturating_mul(HOPELESS_TIMES)) as u64;
     let mut overgrown = Vec::new();
     let Feed { groups, replicas, .. } = &mut core.replication.feed;
-    for group in groups {
+    for group in groups.iter_mut().filter(|group| !group.is_for_observers) {
         let given = replicas.iter().filter_map(|replica| match replica.stage {
             Stage::Snapshot(run) | Stage::Loading(run) if run == group.run => Some(0),
             Stage::Loaded(run) if run == group.run => Some(replica.given - group.offset),
@@ -227,21 +229,22 @@ pub(super) fn begin_waiting(core: &mut Core) {
     features::refuse_waiting(core);
     // Replicas with the same requirements share a snapshot.
     let waits = |r: &&Replica| r.stage == Stage::Waiting;
-    let mut kinds: Vec<(bool, Parts)> = Vec::new();
+    let mut kinds: Vec<(bool, Parts, bool)> = Vec::new();
+    let kind_of = |r: &Replica| (r.knows_mark, r.parts, r.is_observer);
     for replica in core.replication.feed.replicas.iter().filter(waits) {
-        if !kinds.contains(&(replica.knows_mark, replica.parts)) {
-            kinds.push((replica.knows_mark, replica.parts));
+        if !kinds.contains(&kind_of(replica)) {
+            kinds.push(kind_of(replica));
         }
     }
-    for (knows_mark, parts) in kinds {
-        let alike = |r: &&Replica| waits(r) && (r.knows_mark, r.parts) == (knows_mark, parts);
+    for kind in kinds {
+        let alike = |r: &&Replica| waits(r) && kind_of(r) == kind;
         let feed = &core.replication.feed;
         let since_ms = feed.replicas.iter().filter(alike).map(|r| r.progress.1).min();
         let waiting: Vec<ClientId> = feed.replicas.iter().filter(alike).map(|r| r.client).collect();
-        if may_others_come(core, waiting.len(), since_ms.unwrap_or(0)) {
+        if !kind.2 && may_others_come(core, waiting.len(), since_ms.unwrap_or(0)) {
             continue;
         }
-        if let Err(error) = begin_group(core, &waiting, knows_mark, parts) {
+        if let Err(error) = begin_group(core, &waiting, kind) {
             tracing::error!("failed to start a full synchronization: {error}");
             for client in waiting {
                 core.close(client);
@@ -260,14 +263,15 @@ fn may_others_come(core: &Core, waiting: usize, since_ms: i64) -> bool {
 fn begin_group(
     core: &mut Core,
     waiting: &[ClientId],
-    knows_mark: bool,
-    parts: Parts,
+    (knows_mark, parts, is_for_observers): (bool, Parts, bool),
 ) -> Result<(), String> {
     let mark = if knows_mark { Some(random_mark().map_err(|e| e.to_string())?) } else { None };
     let offset = core.log.end();
     let id = core.replication.history.id();
     core.log.forget_selected_db();
-    let run = snapshot::begin(core, Purpose::Sync, parts, Target::Core, Vec::new())?;
+    let header = core.replication.marks.header().filter(|_| is_for_observers);
+    let run =
+        snapshot::begin(core, Purpose::Sync, parts, Target::Core, header.into_iter().collect())?;
     core.replication.feed.groups.push(Group {
         run,
         offset,
@@ -278,6 +282,7 @@ fn begin_group(
         ),
         until: offset,
         mark,
+        is_for_observers,
         begun: false,
         whole: SharedBuffer::default(),
     });
@@ -325,6 +330,16 @@ pub(super) fn give_up_slow(core: &mut Core, timeout_ms: i64) {
             timeout_ms / 1000
         );
         core.close(client);
+    }
+}
+
+/// Disconnects observers as soon as writers would have to wait for them.
+pub(super) fn give_up_observers(core: &mut Core) {
+    let groups = core.replication.feed.groups.iter().filter(|group| group.is_for_observers);
+    let delays = |run: &u64| snapshot::is_crowded(core) && is_congested(core, *run);
+    for run in groups.map(|group| group.run).filter(delays).collect::<Vec<_>>() {
+        tracing::warn!("A backup's snapshot was aborted: it is read too slowly for the write load");
+        close_members(core, run);
     }
 }
 

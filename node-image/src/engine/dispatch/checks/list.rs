@@ -45,6 +45,7 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
     visit(NO_MULTI)?;
     visit(ACL)?;
     visit(BUSY_SCRIPT)?;
+    visit(BOOTSTRAP)?;
     visit(ROUTING)?;
     visit(LOADING)?;
     visit(MEMORY)?;
@@ -153,6 +154,23 @@ const BUSY_SCRIPT: Check = Check {
         if is_allowed { Ok(()) } else { refuse_with(core.scripts.busy_error()) }
     },
     is_idle: |core, _| core.scripts.running.is_none(),
+    passes: None,
+};
+
+/// A restore or an import is not complete. Replication and slot migration go on.
+const BOOTSTRAP: Check = Check {
+    decide: |core, request| {
+        let uses_data = request.may_write()
+            || request.some_have.has(Flags::READONLY)
+            || !request.command.keys.is_empty();
+        let is_refused = core.config.yes(Name::HoldfastBootstrap)
+            && uses_data
+            && request.is_external()
+            && request.command.container != "holdfast"
+            && !core.migrations.imports.has(request.id);
+        refuse_if(is_refused, "LOADING The data is being restored or imported")
+    },
+    is_idle: |core, _| !core.config.yes(Name::HoldfastBootstrap),
     passes: None,
 };
 

@@ -1,0 +1,75 @@
+//! The HOLDFAST subcommands for the backup agent.
+
+use holdfast_store::rdb::dump_payload;
+use holdfast_store::store::ExpiryRule;
+use holdfast_wire::log_mark::Position;
+
+use crate::commands::parse::integer;
+use crate::commands::{CommandError, Ctx};
+use crate::config::Name;
+use crate::engine::keyspace::access::{CommandResult, DONE};
+use crate::engine::migration::bootstrap;
+use crate::engine::replication::marks;
+use crate::net::listen::read_port;
+
+/// `HOLDFAST POSITION`
+pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
+    let (core, config) = (&*ctx.core, &ctx.core.config);
+    let history = core.replication.history;
+    let position = Position {
+        cluster_id: config.text(Name::HoldfastClusterId).to_owned(),
+        is_serving: marks::is_serving(core),
+        stream: history.id().to_string(),
+        offset: core.log.end(),
+        fork: history.second().map(|(id, until)| (id.to_string(), until)),
+        time_ms: ctx.now_ms,
+        read_ports: (!core.is_sharded())
+            .then(|| (read_port(config, false), read_port(config, true))),
+        databases: if core.allows_databases(ctx.client) { config.databases() } else { 1 },
+        max_memory_bytes: core.memory.limit as u64,
+        keys: core.store.total_len() as u64,
+        is_closed: config.yes(Name::HoldfastBootstrap),
+    };
+    ctx.reply.bulk_str(&serde_json::json!(position).to_string());
+    DONE
+}
+
+/// `HOLDFAST LOAD-BEGIN`
+pub(super) fn begin(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
+    bootstrap::begin(ctx.core, ctx.client)?;
+    ctx.reply.ok();
+    DONE
+}
+
+/// `HOLDFAST LOAD requests`
+pub(super) fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    bootstrap::feed(ctx.core, ctx.client, args[2])?;
+    ctx.reply.ok();
+    DONE
+}
+
+/// `HOLDFAST LOAD-DUMP db key`: the payload and the expiry time or -1, even of an expired key.
+pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    bootstrap::check(ctx.core)?;
+    let store = &mut ctx.core.store;
+    let db = usize::try_from(integer(args[2])?).ok().filter(|db| *db < store.config().databases);
+    let db = db.ok_or(CommandError::new("ERR DB index is out of range"))?;
+    store.set_expiry_rule(ExpiryRule::Ignore);
+    let expiry_ms = store.expiry_ms(db, args[3], ctx.now_ms).flatten();
+    let limits = store.limits();
+    ctx.reply.array(2);
+    match store.get_quietly(db, args[3], ctx.now_ms) {
+        Some(value) => ctx.reply.bulk(&dump_payload(value, &limits)),
+        None => ctx.reply.null(),
+    }
+    ctx.reply.integer(expiry_ms.unwrap_or(-1));
+    ctx.core.choose_expiry_rule();
+    DONE
+}
+
+/// `HOLDFAST LOAD-END`
+pub(super) fn end(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
+    bootstrap::end(ctx.core).map_err(|why| CommandError::text(format!("ERR {why}")))?;
+    ctx.reply.ok();
+    DONE
+}

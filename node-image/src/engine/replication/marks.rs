@@ -1,0 +1,110 @@
+//! Marks in the replication stream, at which a backup can be cut (ADR 46).
+//!
+//! A mark precedes the first write of each second, and the first write after the shard's slots have
+//! changed. An idle primary writes them too, so that its silence means a failure. A mark is an
+//! option after `REPLCONF GETACK`, where Redis, Valkey and older nodes ignore it.
+
+use holdfast_wire::log_mark::{LogMark, NAME};
+use holdfast_wire::resp::request::encode;
+use holdfast_wire::slot::SlotSet;
+
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::engine::persistence::boot;
+
+/// Times keep increasing if the clock is behind by less than this, as after a failover.
+const SKEW_MS_MAX: i64 = 5000;
+
+/// The state of the stream's marks.
+#[derive(Debug, Default)]
+pub(crate) struct Marks {
+    /// The mark that applies at the end of the log.
+    last: Option<LogMark>,
+    due_ms: i64,
+}
+
+impl Marks {
+    /// Records a mark from the primary.
+    pub(crate) fn receive(&mut self, json: &[u8]) {
+        self.last = serde_json::from_slice(json).ok();
+    }
+
+    /// The log continues at a point before which marks may be missing.
+    pub(crate) fn forget(&mut self) {
+        *self = Self::default();
+    }
+
+    /// The header field of a snapshot that is taken now.
+    pub(super) fn header(&self) -> Option<(&'static str, String)> {
+        Some((NAME, serde_json::to_string(self.last.as_ref()?).ok()?))
+    }
+}
+
+/// True for a primary that has rejoined its cluster with its data.
+pub(crate) fn is_serving(core: &Core) -> bool {
+    is_primary(core) && core.routing.ok && !core.routing.lame
+}
+
+fn is_primary(core: &Core) -> bool {
+    core.is_cluster()
+        && !core.replication.is_replica()
+        && core.routing.my_primary.is_none()
+        && !super::may_have_to_follow(core)
+        && !boot::is_loading(core)
+}
+
+/// A slot that MIGRATE is moving has keys on two nodes.
+fn whole_slots(core: &Core) -> SlotSet {
+    let open = core.routing.migrating().chain(core.routing.importing()).map(|(slot, _)| slot);
+    core.routing.slots_of(core.routing.my_id).difference(&open.collect())
+}
+
+/// Called before effects enter the log.
+#[inline]
+pub(crate) fn before_effects(core: &mut Core) {
+    // The lower bound is for a clock that was set back.
+    let due_ms = core.replication.marks.due_ms;
+    if !(due_ms - 1000..due_ms).contains(&core.now_ms) {
+        append(core);
+    }
+}
+
+/// Appends a mark that is due, unless the log must not grow.
+pub(super) fn on_idle(core: &mut Core) {
+    let is_closed = core.replication.feed.closed_at.is_some() || core.pauses.is_handing_over();
+    if is_serving(core) && !is_closed && !core.pauses.writes_paused(core.now_ms) {
+        before_effects(core);
+    }
+}
+
+/// Called after the slot map has changed.
+pub(crate) fn on_routing(core: &mut Core) {
+    if core.replication.marks.last.as_ref().is_none_or(|last| last.slots != whole_slots(core)) {
+        core.replication.marks.due_ms = 0;
+        on_idle(core);
+    }
+}
+
+#[cold]
+fn append(core: &mut Core) {
+    let now_ms = core.now_ms;
+    let is_on = core.config.yes(Name::HoldfastLogMarks) && core.is_cluster();
+    if is_on && !is_primary(core) {
+        return;
+    }
+    core.replication.marks.due_ms = now_ms - now_ms.rem_euclid(1000) + 1000;
+    let previous_ms = core.replication.marks.last.take().map_or(0, |last| last.time_ms);
+    if !is_on {
+        return;
+    }
+    let is_behind = (now_ms..now_ms + SKEW_MS_MAX).contains(&previous_ms);
+    core.replication.marks.last = Some(LogMark {
+        time_ms: if is_behind { previous_ms + 1 } else { now_ms },
+        previous_ms,
+        epoch: core.shared.bus.state().config_epoch,
+        slots: whole_slots(core),
+    });
+    if let Some((name, mark)) = core.replication.marks.header() {
+        super::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", name, &mark]));
+    }
+}
