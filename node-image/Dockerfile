@@ -1,8 +1,8 @@
-# The node image: one static binary on an empty base.
+# The node image: the node and the backup agent, as static binaries on an empty base.
 #
 # From source, in the root of the repository:
 #   docker build -t holdfast/node:0.1.0 -f node-image/Dockerfile .
-# From a static binary named `holdfast-node` in FOLDER, without a network:
+# From static binaries named `holdfast-node` and `holdfast-backup` in FOLDER, without a network:
 #   docker build -t holdfast/node:0.1.0 --target prebuilt -f node-image/Dockerfile FOLDER
 
 # Any glibc image with cargo, a C compiler and the static C library.
@@ -19,14 +19,16 @@ EXPOSE 6379 16379 16380 9121
 ENTRYPOINT ["/holdfast-node"]
 
 FROM base AS prebuilt
-COPY --chmod=0755 holdfast-node /holdfast-node
+COPY --chmod=0755 holdfast-node holdfast-backup /
 
 # Runs on the target platform, so the same command builds amd64 and arm64.
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
-RUN cargo rustc --locked --target-dir /target --profile node -p holdfast-node --bin holdfast-node \
-      -- -C target-feature=+crt-static
+RUN for name in holdfast-node holdfast-backup; do \
+      cargo rustc --locked --target-dir /target --profile node -p $name --bin $name \
+        -- -C target-feature=+crt-static || exit; \
+    done
 
 FROM base
-COPY --from=build /target/node/holdfast-node /holdfast-node
+COPY --from=build /target/node/holdfast-node /target/node/holdfast-backup /

@@ -1,0 +1,124 @@
+//! An unbroken part of one shard's history. Pure.
+//!
+//! ```text
+//!   stream A   ──base──────────┬┄┄ discarded: the new primary never had it
+//!   stream B                   └────────base────────> end
+//! ```
+//!
+//! Its state at time T is that just before its first mark with a time of T or later.
+
+use std::ops::Range;
+
+use holdfast_wire::log_mark::LogMark;
+use serde::{Deserialize, Serialize};
+
+use crate::format::Snapshot;
+
+/// A fork can discard only so many marks. An older one means that the shard has lost data, as in a
+/// restart from an old snapshot, and then the archive has the only copy.
+const RECENT_MARKS: usize = 8;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Chain {
+    /// Each replication ID, with the offset from which it applies.
+    pub(crate) streams: Vec<(String, u64)>,
+    pub(crate) end: u64,
+    pub(crate) bases: Vec<Snapshot>,
+    /// The marks at which the slots or the epoch changed.
+    pub(crate) changes: Vec<LogMark>,
+    /// The times of two marks between which others are missing.
+    pub(crate) unmarked: Vec<(i64, i64)>,
+    /// The end offsets and the times of the last marks.
+    pub(crate) recent: Vec<(u64, i64)>,
+    /// It cannot be continued.
+    pub(crate) is_closed: bool,
+}
+
+impl Chain {
+    pub(crate) fn last_ms(&self) -> i64 {
+        self.recent.last().map_or(0, |(_, time_ms)| *time_ms)
+    }
+
+    /// Closes the chain and returns false if the clock was set back.
+    pub(super) fn add_mark(&mut self, offset: u64, mark: &LogMark) -> bool {
+        if mark.time_ms <= self.last_ms() {
+            self.is_closed = true;
+            return false;
+        }
+        if !self.recent.is_empty() && mark.previous_ms != self.last_ms() {
+            self.unmarked.push((self.last_ms(), mark.time_ms));
+        }
+        if self
+            .changes
+            .last()
+            .is_none_or(|last| (last.epoch, &last.slots) != (mark.epoch, &mark.slots))
+        {
+            self.changes.push(mark.clone());
+        }
+        self.recent.push((offset, mark.time_ms));
+        self.recent.drain(..self.recent.len().saturating_sub(RECENT_MARKS));
+        true
+    }
+
+    /// Continues with a stream that shares this history up to `offset`. False if that is too early.
+    pub(super) fn fork(&mut self, stream: &str, offset: u64) -> bool {
+        if self.recent.first().is_none_or(|(first, _)| offset < *first) {
+            return false;
+        }
+        self.recent.retain(|(end, _)| *end <= offset);
+        let last_ms = self.last_ms();
+        self.changes.retain(|mark| mark.time_ms <= last_ms);
+        self.unmarked.retain(|(_, until_ms)| *until_ms <= last_ms);
+        self.bases.retain(|base| base.offset <= offset);
+        self.end = self.end.min(offset);
+        self.streams.retain(|(_, start)| *start <= offset);
+        self.streams.push((stream.to_owned(), self.end));
+        true
+    }
+
+    /// Each stream with its offsets. The last one is unbounded.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (&str, Range<u64>)> {
+        let ends = self.streams.iter().skip(1).map(|(_, start)| *start).chain([u64::MAX]);
+        self.streams.iter().zip(ends).map(|((stream, start), end)| (stream.as_str(), *start..end))
+    }
+
+    /// Adds a snapshot if it is a point of this history.
+    pub(super) fn add_base(&mut self, base: &Snapshot) {
+        let has = |(stream, range): (&str, Range<u64>)| {
+            stream == base.stream && range.contains(&base.offset)
+        };
+        if self.ranges().any(has) && !self.is_closed && !self.bases.contains(base) {
+            self.bases.push(base.clone());
+            self.bases.sort_by_key(|base| base.offset);
+        }
+    }
+
+    /// The base from which the state at this time can be reached.
+    pub(super) fn base_for(&self, at_ms: i64) -> Option<&Snapshot> {
+        let is_unmarked = self.unmarked.iter().any(|(from, to)| *from < at_ms && at_ms <= *to);
+        let is_known = at_ms <= self.last_ms() && !is_unmarked;
+        self.bases.iter().rfind(|base| is_known && base.mark.time_ms < at_ms)
+    }
+
+    /// The changes before this time, and the others.
+    pub(super) fn changes_around(&self, at_ms: i64) -> (&[LogMark], &[LogMark]) {
+        self.changes.split_at(self.changes.partition_point(|mark| mark.time_ms < at_ms))
+    }
+
+    /// Forgets what no time from `cutoff_ms` on needs.
+    pub(super) fn trim(&mut self, cutoff_ms: i64) {
+        let Some(first) = self.bases.iter().rposition(|base| base.mark.time_ms < cutoff_ms) else {
+            return;
+        };
+        let (offset, time_ms) =
+            (self.bases[first].offset.min(self.end), self.bases[first].mark.time_ms);
+        self.bases.drain(..first);
+        self.changes.drain(..self.changes_around(time_ms).0.len().saturating_sub(1));
+        self.unmarked.retain(|(_, until_ms)| *until_ms > time_ms);
+        self.streams.drain(..self.ranges().take_while(|(_, range)| range.end <= offset).count());
+        if let Some((_, start)) = self.streams.first_mut() {
+            *start = offset;
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Reads one primary's replication stream into the archive.
+
+use std::time::{Duration, Instant};
+
+use super::{Archive, mark_in};
+use crate::error::Result;
+use crate::net::topology::Shard;
+use crate::net::{Connection, Nodes, Requests};
+
+/// Reading stops while more than this waits for the store. The node keeps only its backlog.
+const PENDING_BYTES_MAX: usize = 24 << 20;
+/// A primary writes a mark every second.
+const SILENCE: Duration = Duration::from_secs(5);
+/// Reading less often takes the writes of many turns at once.
+const READ_INTERVAL: Duration = Duration::from_millis(5);
+
+pub(crate) struct Follower {
+    node: Connection,
+    pub(crate) stream: String,
+    offset: u64,
+}
+
+impl Follower {
+    pub(crate) fn connect(nodes: &Nodes, shard: &Shard, archive: &Archive) -> Result<Self> {
+        let (mut node, position) = nodes.primary(shard)?;
+        node.set_timeout(SILENCE)?;
+        node.call(&["REPLCONF", "holdfast-observer", "1", "capa", "psync2"])?;
+        let offset = archive.with_catalog(|catalog| catalog.attach(&position, &shard.slots));
+        let stream = position.stream;
+        node.send(&["PSYNC", &stream, &(offset + 1).to_string()])?;
+        let line = node.line()?;
+        if line.starts_with("-NOHISTORY") {
+            archive.with_catalog(|all| all.open_chain(&stream).map(|chain| chain.is_closed = true));
+            return Err(
+                node.error("the archive has fallen behind the backlog, and needs a new base")
+            );
+        }
+        if line != format!("+CONTINUE {stream}") {
+            return Err(node.error(line));
+        }
+        tracing::info!("Archiving {} from offset {offset}.", node.address);
+        Ok(Self { node, stream, offset })
+    }
+
+    /// Returns once another stream has replaced this one.
+    pub(crate) fn run(mut self, archive: &Archive) -> Result {
+        let (mut requests, mut acked) = (Requests::default(), Instant::now());
+        loop {
+            let (mut bytes, mut marks) = (Vec::new(), Vec::new());
+            requests.feed(self.node.take(), |args, raw| {
+                bytes.extend_from_slice(raw);
+                marks.extend(mark_in(args)?.map(|mark| (self.offset + bytes.len() as u64, mark)));
+                Ok(())
+            })?;
+            if !archive.append(&self.stream, self.offset, &bytes, &marks) {
+                return Ok(());
+            }
+            self.offset += bytes.len() as u64;
+            if acked.elapsed() > Duration::from_millis(500) {
+                self.node.send(&["REPLCONF", "ACK", &self.offset.to_string()])?;
+                acked = Instant::now();
+            }
+            while archive.pending_bytes() > PENDING_BYTES_MAX {
+                std::thread::sleep(READ_INTERVAL);
+            }
+            if !self.node.poll()? {
+                std::thread::sleep(READ_INTERVAL);
+                self.node.fill()?;
+            }
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The command line of `holdfast-backup`.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
+use std::process::ExitCode;
+
+use clap::{Args, Parser};
+use holdfast_wire::backup_agent::{Location, RecoveryJob, Settings};
+
+use crate::archive::Catalog;
+use crate::error::{Reason, Result};
+use crate::format::CATALOG;
+use crate::meter::{Meter, date};
+use crate::store::{Bucket, Store};
+use crate::{agent, restore};
+
+/// Inspect Holdfast's backups without a cluster. Credentials come from the environment, such as
+/// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+#[derive(Parser)]
+#[command(name = "holdfast-backup", version, no_binary_name = true)]
+enum Command {
+    /// List the clusters in a store, with their backups and the times that can be restored.
+    List(StoreArgs),
+    /// Read and check everything that a restore would. Defaults to the newest state.
+    Verify {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// The cluster, if the store has several.
+        #[arg(long)]
+        cluster: Option<String>,
+        /// The name of a backup.
+        #[arg(long, conflicts_with = "target_time")]
+        backup: Option<String>,
+        /// A time in RFC 3339.
+        #[arg(long)]
+        target_time: Option<jiff::Timestamp>,
+    },
+    /// Run the agent. The operator starts this.
+    #[command(hide = true)]
+    Agent {
+        settings: String,
+        #[arg(long)]
+        bind: Option<IpAddr>,
+    },
+}
+
+#[derive(Args)]
+struct StoreArgs {
+    /// The store, as in spec.backup.destination.url, or a directory.
+    url: String,
+    /// The URL of an S3-compatible service.
+    #[arg(long)]
+    endpoint: Option<String>,
+    /// The S3 region.
+    #[arg(long)]
+    region: Option<String>,
+}
+
+impl From<StoreArgs> for Location {
+    fn from(StoreArgs { url, endpoint, region }: StoreArgs) -> Self {
+        Self { url, endpoint, region, credentials_dir: None }
+    }
+}
+
+/// Runs the program. `args` excludes its name.
+pub fn main_with_args(args: Vec<String>) -> ExitCode {
+    let command = Command::parse_from(args);
+    // The HTTP client's own messages can have credentials.
+    let is_agent = matches!(command, Command::Agent { .. });
+    let filter = if is_agent { "holdfast_backup=info" } else { "off" };
+    tracing_subscriber::fmt().json().with_env_filter(filter).init();
+    // An agent without one of its threads would look healthy. Kubernetes restarts it instead.
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}");
+        std::process::exit(1);
+    }));
+    match run(command) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("holdfast-backup: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> Result {
+    match command {
+        Command::List(store) => list(&store.into()),
+        Command::Verify { store, cluster, backup, target_time } => {
+            let target_ms = target_time.map(jiff::Timestamp::as_millisecond);
+            let job = RecoveryJob { location: store.into(), cluster, backup, target_ms };
+            let store = restore::find_cluster(&job)?;
+            let selection = restore::select(&store, job.backup.as_deref(), target_ms)?;
+            println!("{}", restore::verify(&store, &selection, &Meter::default())?);
+            Ok(())
+        }
+        Command::Agent { settings, bind } => {
+            let settings: Settings = serde_json::from_str(&settings)
+                .map_err(|error| Reason::InvalidSettings.error(error))?;
+            let listen =
+                |any: IpAddr| TcpListener::bind((bind.unwrap_or(any), settings.control_port));
+            let listener = listen(Ipv6Addr::UNSPECIFIED.into())
+                .or_else(|_| listen(Ipv4Addr::UNSPECIFIED.into()));
+            agent::run(&settings, &listener.map_err(|error| Reason::InvalidSettings.error(error))?)
+        }
+    }
+}
+
+fn list(location: &Location) -> Result {
+    for directory in Bucket::new(location)?.directories()? {
+        let store: &dyn Store = &Bucket::new(location)?.within(&directory);
+        println!("{directory}");
+        for backup in store.manifests(&store.backup_ids()?)? {
+            println!(
+                "  backup {}  {}  {} bytes",
+                backup.id,
+                date(backup.started_ms),
+                backup.stored_bytes()
+            );
+        }
+        for (from, to) in store.document::<Catalog>(CATALOG)?.unwrap_or_default().windows() {
+            println!("  window {} to {}", date(from), date(to));
+        }
+    }
+    Ok(())
+}

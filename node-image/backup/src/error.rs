@@ -1,0 +1,71 @@
+//! The agent's errors. Each has a reason that becomes that of a condition.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use holdfast_store::rdb::{Problem, RdbError};
+use holdfast_wire::backup_agent::Failure;
+
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
+
+/// The kinds of errors. Their names are released.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    AccessDenied,
+    BackupNotFound,
+    BucketNotFound,
+    ClusterUnavailable,
+    ContentMismatch,
+    CorruptObject,
+    InvalidSettings,
+    MissingObject,
+    OutsideWindow,
+    SourceUnavailable,
+    StoreUnavailable,
+    TargetTooSmall,
+    UnsupportedData,
+}
+
+impl Reason {
+    pub(crate) fn error(self, message: impl std::fmt::Display) -> Error {
+        Error { reason: self, message: message.to_string() }
+    }
+
+    pub(crate) fn fail<T>(self, message: impl std::fmt::Display) -> Result<T> {
+        Err(self.error(message))
+    }
+
+    /// Whether another attempt may succeed without the user's help.
+    pub(crate) fn is_transient(self) -> bool {
+        matches!(self, Self::ClusterUnavailable | Self::SourceUnavailable | Self::StoreUnavailable)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Error {
+    pub(crate) reason: Reason,
+    pub(crate) message: String,
+}
+
+impl Error {
+    pub(crate) fn of_rdb(origin: &str, error: &RdbError) -> Self {
+        match error.problem {
+            Problem::Type { .. } | Problem::Content(_) | Problem::Version(_) => {
+                Reason::UnsupportedData
+                    .error(format!("{origin}: {error}; remove that data at the source"))
+            }
+            _ => Reason::CorruptObject.error(format!("{origin}: {error}")),
+        }
+    }
+}
+
+impl From<&Error> for Failure {
+    fn from(error: &Error) -> Self {
+        Self { reason: format!("{:?}", error.reason), message: format!("{:.900}", error.message) }
+    }
+}
+
+/// A panic ends the process (`cli.rs`), so no lock is ever seen poisoned.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,170 @@
+//! Follows a primary that forbids PSYNC: SCAN finds its keys, and notifications their changes.
+//!
+//! The subscription precedes the scan, and a changed key is copied whole. Some changes have no
+//! notification. For those of consumer groups, all streams are copied again at the cutover. A flush
+//! is found by the cutover's comparison.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use holdfast_store::rdb::payload_libraries;
+use holdfast_store::value::Value;
+
+use super::Feed;
+use super::source::{Cursor, Primary, Source};
+use crate::error::{Reason, Result};
+use crate::meter::Meter;
+use crate::net::{Connection, text};
+use crate::target::Target;
+
+const BATCH_KEYS: usize = 100;
+
+type Keys = BTreeSet<(usize, Vec<u8>)>;
+
+pub(super) struct Scan {
+    events: Connection,
+    cursor: Option<Cursor>,
+    /// The keys that are being copied, and those that have changed since they were chosen.
+    copying: Keys,
+    changed: Keys,
+    streams: Keys,
+    unanswered_pings: u64,
+    writes: u64,
+    is_reliable: bool,
+}
+
+impl Scan {
+    pub(super) fn start(source: &Source<'_>, primary: &mut Primary) -> Result<Self> {
+        // Managed services forbid CONFIG too.
+        let reply = primary.server.try_call(&["CONFIG", "GET", "notify-keyspace-events"])?;
+        let classes = reply.as_array().and_then(|pair| pair.get(1)).map(text);
+        if classes.as_ref().is_some_and(|classes| !classes.contains('E') || !classes.contains('A'))
+        {
+            return Reason::InvalidSettings.fail(format!(
+                "{} cannot be followed; allow PSYNC and REPLCONF, or set its notify-keyspace-events to EA",
+                primary.server.address
+            ));
+        }
+        let mut events = source.connect(&primary.server.address)?;
+        events.call(&["PSUBSCRIBE", "__keyevent@*"])?;
+        let scan = Self {
+            events,
+            cursor: Some(primary.start_scan()?),
+            copying: Keys::new(),
+            changed: Keys::new(),
+            streams: Keys::new(),
+            unanswered_pings: 0,
+            writes: 0,
+            is_reliable: classes.is_some(),
+        };
+        scan.libraries(primary).map(|_| scan)
+    }
+
+    fn read_events(&mut self, primary: &Primary) -> Result {
+        while let Some(reply) = self.events.buffered_reply()? {
+            let reply = self.events.check(reply)?;
+            let Some([_, _, channel, key]) = reply.as_array() else {
+                // The answer to PING follows the notifications of everything before it.
+                self.unanswered_pings = self.unanswered_pings.saturating_sub(1);
+                self.copying.append(&mut self.changed);
+                continue;
+            };
+            let (channel, key) = (text(channel), key.as_bytes().unwrap_or_default());
+            if let Some((db, event)) = channel.trim_start_matches("__keyevent@").split_once("__:")
+                && let Ok(db) = db.parse()
+                && event != "keymiss"
+                && primary.owns(key)
+            {
+                self.writes +=
+                    u64::from(!matches!(event, "expired" | "evicted" | "hexpired" | "del"));
+                self.changed.insert((db, key.to_vec()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the payloads.
+    fn copy(
+        &mut self,
+        db: usize,
+        keys: &[Vec<u8>],
+        primary: &mut Primary,
+        target: &mut Target,
+    ) -> Result<u64> {
+        let mut total = 0;
+        primary.dump(db, keys, |key, entry, bytes| {
+            if matches!(entry, Some((Value::Stream(_), _))) {
+                self.streams.insert((db, key.to_vec()));
+            }
+            total += bytes as u64;
+            target.replace(db, key, entry)
+        })?;
+        Ok(total)
+    }
+}
+
+impl Feed for Scan {
+    fn step(&mut self, primary: &mut Primary, target: &mut Target, meter: &Meter) -> Result<bool> {
+        // The source drops a subscriber that falls behind, so notifications come first.
+        for _ in 0..64 {
+            self.read_events(primary)?;
+            if !self.events.poll()? {
+                break;
+            }
+        }
+        if let Some(cursor) = &mut self.cursor {
+            match primary.scan(cursor)? {
+                Some((db, keys)) => {
+                    meter.add(keys.len() as u64, self.copy(db, &keys, primary, target)?)
+                }
+                None => self.cursor = None,
+            }
+        }
+        let Some(&(db, _)) = self.copying.first() else { return Ok(self.cursor.is_some()) };
+        let batch = self.copying.extract_if(.., |(own, _)| *own == db).take(BATCH_KEYS);
+        let keys: Vec<Vec<u8>> = batch.map(|(_, key)| key).collect();
+        self.copy(db, &keys, primary, target).map(|_| true)
+    }
+
+    fn is_copied(&self) -> bool {
+        self.cursor.is_none()
+    }
+
+    fn set_goal(&mut self, _: &mut Primary, is_final: bool) -> Result {
+        if self.unanswered_pings > 60 {
+            return Err(self.events.error("the subscription is silent"));
+        }
+        if is_final {
+            self.changed.append(&mut self.streams);
+        }
+        self.unanswered_pings += 1;
+        self.events.send(&["PING"])
+    }
+
+    fn lag(&self) -> (u64, &'static str) {
+        let unknown = if self.unanswered_pings > 0 { self.changed.len().max(1) } else { 0 };
+        ((self.copying.len() + unknown) as u64, "keys")
+    }
+
+    fn writes(&self) -> u64 {
+        self.writes
+    }
+
+    fn is_reliable(&self) -> bool {
+        self.is_reliable
+    }
+
+    fn libraries(&self, primary: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
+        let reply = primary.server.try_call(&["FUNCTION", "DUMP"])?;
+        if !primary.is_redis_7 || text(&reply).starts_with("ERR unknown") {
+            return Ok(Vec::new());
+        }
+        let sources =
+            payload_libraries(primary.server.check(reply)?.as_bytes().unwrap_or_default());
+        Ok(sources
+            .map_err(|problem| primary.server.error(problem))?
+            .into_iter()
+            .map(Arc::from)
+            .collect())
+    }
+}

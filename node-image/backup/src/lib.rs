@@ -1,0 +1,42 @@
+//! The backup agent: a second program in the node's image that moves data into and out of a cluster.
+//!
+//! ```text
+//!   nodes ── snapshots ──> backup  ─┐          ┌─> restore ─┐
+//!         └─ streams ────> archive ─┴─> store ─┘            ├─> target ──> new nodes
+//!                            a live Redis or Valkey ─> import ┘
+//! ```
+//!
+//! It keeps no state outside the store, and may be killed at any time. ADR 46 and ADR 47 give the
+//! reasons for the design, and `docs/reference/backup-format.md` describes the objects.
+
+mod agent;
+mod archive;
+mod backup;
+mod cli;
+mod error;
+mod format;
+mod import;
+mod meter;
+mod mutant;
+mod net;
+mod restore;
+mod retention;
+mod scratch;
+mod snapshot;
+mod store;
+mod target;
+
+pub use cli::main_with_args;
+
+/// Runs every parser of this crate on arbitrary bytes, for the fuzzer.
+#[doc(hidden)]
+pub fn parse_anything(bytes: &[u8]) {
+    let _ = format::unpack("name", bytes);
+    let _ = format::from_document::<format::Manifest>("name", bytes);
+    let _ = serde_json::from_slice::<archive::Catalog>(bytes).map(|catalog| catalog.windows());
+    let _ = net::topology::parse(&String::from_utf8_lossy(bytes), "host");
+    let _ = net::Requests::default().feed(bytes, |args, _| archive::mark_in(args).map(drop));
+}
+
+#[cfg(test)]
+mod tests;

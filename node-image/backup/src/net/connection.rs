@@ -1,0 +1,216 @@
+//! A RESP connection that can also be polled, and read as raw bytes after PSYNC.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_wire::resp::Value;
+use holdfast_wire::resp::request::{LINE_BYTES_MAX, encode};
+use holdfast_wire::resp::value::Parser;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use super::topology::split_address;
+use crate::error::{Error, Reason, Result};
+
+const READ_BYTES: usize = 128 << 10;
+
+pub(crate) struct Tls {
+    pub(crate) config: Arc<ClientConfig>,
+    /// The name to verify. `None` stands for the peer's IP address.
+    pub(crate) name: Option<String>,
+}
+
+trait Transport: Read + Write + Send {}
+impl<T: Read + Write + Send> Transport for T {}
+
+pub(crate) struct Connection {
+    pub(crate) address: String,
+    /// The reason of this connection's errors.
+    reason: Reason,
+    socket: TcpStream,
+    transport: Box<dyn Transport>,
+    parser: Parser,
+    /// `buffer[start..end]` is unread.
+    buffer: Vec<u8>,
+    start: usize,
+    end: usize,
+}
+
+pub(crate) fn text(value: &Value) -> String {
+    String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
+}
+
+fn connect(
+    address: &str,
+    tls: Option<Tls>,
+    timeout: Duration,
+) -> io::Result<(TcpStream, Box<dyn Transport>)> {
+    let mut socket = Err(io::Error::other("the name has no address"));
+    for one in split_address(address).ok_or(ErrorKind::InvalidInput)?.to_socket_addrs()? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&one, timeout));
+    }
+    let socket = socket?;
+    socket.set_nodelay(true)?;
+    let Some(Tls { config, name }) = tls else {
+        return Ok((socket.try_clone()?, Box::new(socket)));
+    };
+    let name = match name {
+        Some(name) => ServerName::try_from(name).map_err(io::Error::other)?,
+        None => socket.peer_addr()?.ip().into(),
+    };
+    let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+    Ok((socket.try_clone()?, Box::new(StreamOwned::new(session, socket))))
+}
+
+impl Connection {
+    pub(crate) fn open(
+        address: &str,
+        tls: Option<Tls>,
+        timeout: Duration,
+        reason: Reason,
+    ) -> Result<Self> {
+        let (socket, transport) = connect(address, tls, timeout)
+            .map_err(|error| reason.error(format!("failed to connect to {address}: {error}")))?;
+        let (address, parser, buffer) = (address.to_owned(), Parser::default(), Vec::new());
+        let connection =
+            Self { address, reason, socket, transport, parser, buffer, start: 0, end: 0 };
+        connection.set_timeout(timeout)?;
+        Ok(connection)
+    }
+
+    pub(crate) fn set_timeout(&self, timeout: Duration) -> Result {
+        let set = self.socket.set_read_timeout(Some(timeout));
+        set.and(self.socket.set_write_timeout(Some(timeout))).map_err(|error| self.error(error))
+    }
+
+    pub(crate) fn error(&self, why: impl std::fmt::Display) -> Error {
+        self.reason.error(format!("{}: {why}", self.address))
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result {
+        let written = self.transport.write_all(bytes).and_then(|()| self.transport.flush());
+        written.map_err(|error| self.error(error))
+    }
+
+    pub(crate) fn send<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result {
+        self.write(&encode(args))
+    }
+
+    /// A request whose error reply is an error.
+    pub(crate) fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value> {
+        self.send(args)?;
+        self.success()
+    }
+
+    /// A request that the peer may refuse.
+    pub(crate) fn try_call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value> {
+        self.send(args)?;
+        self.reply()
+    }
+
+    /// The next reply, unless it is an error.
+    pub(crate) fn success(&mut self) -> Result<Value> {
+        let reply = self.reply()?;
+        self.check(reply)
+    }
+
+    pub(crate) fn check(&self, reply: Value) -> Result<Value> {
+        let Value::Error(_) = reply else { return Ok(reply) };
+        let why = text(&reply);
+        // An unknown command is repeated with its arguments, which may be a password.
+        let error =
+            self.error(why.split(", with args").next().unwrap_or_default().trim_end_matches('.'));
+        match why.split(' ').next() {
+            Some("NOAUTH" | "WRONGPASS" | "NOPERM") => Reason::AccessDenied
+                .fail(format!("{error}; check the user, its password and its ACL rules")),
+            Some("OOM") => Reason::TargetTooSmall.fail(format!(
+                "{} has reached maxmemory; raise spec.maxMemory, the memory limit or spec.shards",
+                self.address
+            )),
+            _ => Err(error),
+        }
+    }
+
+    fn reply(&mut self) -> Result<Value> {
+        loop {
+            match self.buffered_reply()? {
+                Some(reply) => return Ok(reply),
+                None => self.fill()?,
+            }
+        }
+    }
+
+    pub(crate) fn buffered_reply(&mut self) -> Result<Option<Value>> {
+        let parsed = self.parser.next(&self.buffer[self.start..self.end]);
+        let Some((reply, used)) = parsed.map_err(|error| self.error(error))? else {
+            return Ok(None);
+        };
+        self.consume(used);
+        Ok(Some(reply))
+    }
+
+    /// The next line that is not a keepalive.
+    pub(crate) fn line(&mut self) -> Result<String> {
+        loop {
+            match self.buffered_line()? {
+                Some(line) => return Ok(line),
+                None => self.fill()?,
+            }
+        }
+    }
+
+    pub(crate) fn buffered_line(&mut self) -> Result<Option<String>> {
+        self.consume(self.unread().len() - self.unread().trim_ascii_start().len());
+        let Some(end) = self.unread().iter().position(|byte| *byte == b'\n') else {
+            let is_long = self.unread().len() > LINE_BYTES_MAX;
+            return if is_long { Err(self.error("a line is too long")) } else { Ok(None) };
+        };
+        let line = String::from_utf8_lossy(self.unread()[..end].trim_ascii()).into_owned();
+        self.consume(end + 1);
+        Ok(Some(line))
+    }
+
+    pub(crate) fn unread(&self) -> &[u8] {
+        &self.buffer[self.start..self.end]
+    }
+
+    pub(crate) fn consume(&mut self, bytes: usize) {
+        self.start = self.end.min(self.start + bytes);
+    }
+
+    /// Consumes all unread bytes.
+    pub(crate) fn take(&mut self) -> &[u8] {
+        &self.buffer[std::mem::replace(&mut self.start, self.end)..self.end]
+    }
+
+    /// Waits for more bytes.
+    pub(crate) fn fill(&mut self) -> Result {
+        if self.read()? { Ok(()) } else { Err(self.error("timed out")) }
+    }
+
+    /// Reads without waiting. True if there were more bytes.
+    pub(crate) fn poll(&mut self) -> Result<bool> {
+        self.socket.set_nonblocking(true).map_err(|error| self.error(error))?;
+        let result = self.read();
+        self.socket.set_nonblocking(false).map_err(|error| self.error(error))?;
+        result
+    }
+
+    fn read(&mut self) -> Result<bool> {
+        if self.start > 0 {
+            self.buffer.copy_within(self.start..self.end, 0);
+            (self.start, self.end) = (0, self.end - self.start);
+        }
+        self.buffer.resize(self.end + READ_BYTES, 0);
+        match self.transport.read(&mut self.buffer[self.end..]) {
+            Ok(0) => return Err(self.error("the connection was closed")),
+            Ok(bytes) => self.end += bytes,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(self.error(error)),
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,171 @@
+//! Reads a backup, a point in time or RDB files, and passes each key to a [`Sink`].
+//!
+//! A shard's snapshot and stream include slots that it was importing, and delete those that it gave
+//! away. So shards are never merged: each is replayed alone, and only its own slots are taken.
+
+mod replay;
+mod select;
+
+pub(crate) use select::{Selection, find_cluster, select};
+
+use holdfast_store::rdb::{Item, Reader};
+use holdfast_store::value::Value;
+use holdfast_wire::slot::{SlotSet, key_slot};
+
+use crate::error::{Error, Result};
+use crate::format::{OBJECT_BYTES_MAX, Snapshot};
+use crate::meter::Meter;
+use crate::mutant::Mutant;
+use crate::scratch::limits;
+use crate::store::{Bucket, Store, in_parallel};
+use crate::target::Sink;
+
+/// An RDB reader whose errors name where the bytes come from.
+pub(crate) struct Rdb {
+    pub(crate) reader: Reader,
+    origin: String,
+}
+
+impl Rdb {
+    pub(crate) fn new(origin: String) -> Self {
+        Self { reader: Reader::new(limits()), origin }
+    }
+
+    pub(crate) fn feed(&mut self, bytes: &[u8], mut visit: impl FnMut(Item) -> Result) -> Result {
+        // Small chunks stay in the CPU's cache.
+        for chunk in bytes.chunks(128 << 10) {
+            self.reader.feed(chunk);
+            while let Some(item) =
+                self.reader.next_item().map_err(|e| Error::of_rdb(&self.origin, &e))?
+            {
+                visit(item)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(&self) -> Result {
+        self.reader.finish().map_err(|error| Error::of_rdb(&self.origin, &error))
+    }
+}
+
+fn read_snapshot(
+    store: &dyn Store,
+    snapshot: &Snapshot,
+    meter: &Meter,
+    mut visit: impl FnMut(Item) -> Result,
+) -> Result {
+    let mut rdb = Rdb::new(format!("snapshot {}", snapshot.id));
+    store.read_each(snapshot.part_names(), |bytes| {
+        rdb.feed(bytes, &mut visit)?;
+        meter.add(bytes.len() as u64, bytes.len() as u64);
+        Ok(true)
+    })?;
+    rdb.finish()
+}
+
+/// Passes on the keys of some slots that have not expired, and counts them.
+struct Filter<'a> {
+    sink: &'a mut dyn Sink,
+    slots: SlotSet,
+    now_ms: i64,
+    keys: u64,
+}
+
+impl Filter<'_> {
+    fn key(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
+        let is_own = self.slots.contains(key_slot(key)) || Mutant::KeepsMovedKeys.is_active();
+        if is_own && expiry_ms.is_none_or(|at_ms| at_ms > self.now_ms) {
+            self.keys += 1;
+            self.sink.put(db, key, value, expiry_ms)?;
+        }
+        Ok(())
+    }
+
+    fn item(&mut self, item: Item) -> Result {
+        match item {
+            Item::Entry { db, key, value, expires_at_ms, .. } => {
+                self.key(db as usize, &key, &value, expires_at_ms.map(|at_ms| at_ms as i64))
+            }
+            Item::Library(source) => self.sink.library(&source),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the number of keys.
+pub(crate) fn restore(
+    store: &dyn Store,
+    selection: &Selection,
+    sink: &mut dyn Sink,
+    meter: &Meter,
+    now_ms: i64,
+) -> Result<u64> {
+    let pieces = selection.pieces()?;
+    let total =
+        pieces.iter().map(|piece| piece.base.bytes * if piece.replay.is_some() { 3 } else { 1 });
+    meter.start(total.sum(), format!("reading {selection}"));
+    let mut filter = Filter { sink, slots: SlotSet::new(), now_ms, keys: 0 };
+    for piece in &pieces {
+        filter.slots = piece.slots.clone();
+        let Some((chain, until_ms)) = piece.replay else {
+            read_snapshot(store, piece.base, meter, |item| filter.item(item))?;
+            continue;
+        };
+        // Reading the base, replaying and sending count as a third each.
+        let mut scratch = replay::state_at(store, piece, chain, until_ms, meter)?;
+        scratch.libraries().iter().try_for_each(|source| filter.sink.library(source))?;
+        let keyspace = scratch.store();
+        let share = piece.base.bytes / keyspace.total_len().max(1) as u64;
+        for db in 0..keyspace.config().databases {
+            for one in keyspace.keys(db) {
+                filter.key(db, one.key, &one.value(), one.expiry_ms)?;
+                meter.add(share, 0);
+            }
+        }
+    }
+    Ok(filter.keys)
+}
+
+/// Returns the number of keys.
+pub(crate) fn read_files(
+    bucket: &Bucket,
+    paths: &[String],
+    sink: &mut dyn Sink,
+    meter: &Meter,
+    now_ms: i64,
+) -> Result<u64> {
+    let sizes: Vec<u64> = paths.iter().map(|path| bucket.size(path)).collect::<Result<_>>()?;
+    meter.start(sizes.iter().sum(), "reading the RDB files".to_owned());
+    let mut filter = Filter { sink, slots: SlotSet::full(), now_ms, keys: 0 };
+    for (path, size) in paths.iter().zip(sizes) {
+        let mut rdb = Rdb::new(path.clone());
+        let read =
+            |start: u64| bucket.range(path, start..size.min(start + OBJECT_BYTES_MAX as u64));
+        in_parallel((0..size).step_by(OBJECT_BYTES_MAX), read, |bytes| {
+            let bytes = bytes?;
+            meter.add(bytes.len() as u64, bytes.len() as u64);
+            rdb.feed(&bytes, |item| filter.item(item)).map(|()| true)
+        })?;
+        rdb.finish()?;
+    }
+    Ok(filter.keys)
+}
+
+struct Discard;
+
+impl Sink for Discard {
+    fn put(&mut self, _: usize, _: &[u8], _: &Value, _: Option<i64>) -> Result {
+        Ok(())
+    }
+
+    fn library(&mut self, _: &[u8]) -> Result {
+        Ok(())
+    }
+}
+
+/// Does everything that a restore does, except writing to a cluster. Returns a summary.
+pub(crate) fn verify(store: &dyn Store, selection: &Selection, meter: &Meter) -> Result<String> {
+    let keys = restore(store, selection, &mut Discard, meter, 0)?;
+    Ok(format!("{selection} is intact and has {keys} keys"))
+}

@@ -1,0 +1,115 @@
+//! Rebuilds one shard's state at a point in time, from a base and the stream after it.
+
+use std::ops::Range;
+
+use holdfast_store::rdb::Item;
+
+use super::read_snapshot;
+use crate::archive::{Chain, Piece, mark_in};
+use crate::error::{Reason, Result};
+use crate::format::{LOG, parse_segment_name, segment_name};
+use crate::meter::{Meter, date};
+use crate::mutant::Mutant;
+use crate::net::Requests;
+use crate::scratch::Scratch;
+use crate::store::Store;
+use crate::target::no_database;
+
+/// A segment's name, and the bytes to use from it.
+type Slice = (String, Range<usize>);
+
+/// The segments from `offset` on, up to the first that is missing. Segments overlap after a restart
+/// of the agent, and reach beyond a fork.
+fn slices(store: &dyn Store, chain: &Chain, mut offset: u64) -> Result<Vec<Slice>> {
+    let mut slices = Vec::new();
+    for (stream, range) in chain.ranges() {
+        let (end, mut segments) = (range.end.min(chain.end), Vec::new());
+        if offset < range.start || offset >= end {
+            continue;
+        }
+        store.list(&format!("{LOG}/{stream}"), &mut |name, _| {
+            segments.extend(
+                parse_segment_name(name).map(|(_, one)| one).filter(|one| one.end > offset),
+            );
+        })?;
+        segments.sort_by_key(|segment| (segment.start, segment.end));
+        for segment in segments {
+            if segment.contains(&offset) && offset < end {
+                let used = if Mutant::CrossesAFork.is_active() {
+                    segment.end
+                } else {
+                    segment.end.min(end)
+                };
+                let bytes = (offset - segment.start) as usize..(used - segment.start) as usize;
+                slices.push((segment_name(stream, &segment), bytes));
+                offset = segment.end.min(end);
+            }
+        }
+    }
+    if Mutant::SkipsASegment.is_active() && slices.len() > 2 {
+        slices.remove(1);
+    }
+    Ok(slices)
+}
+
+fn load(scratch: &mut Scratch, item: Item) -> Result {
+    match item {
+        Item::Entry { db, key, value, expires_at_ms, .. } => {
+            let (keyspace, db) = (scratch.store(), db as usize);
+            if db >= keyspace.config().databases {
+                return Err(no_database(db));
+            }
+            keyspace.insert(db, &key, value, expires_at_ms.map(|at_ms| at_ms as i64), 0);
+            Ok(())
+        }
+        Item::Library(source) => scratch.apply(&[b"FUNCTION", b"LOAD", &source]),
+        Item::Aux { key, value } if key == b"repl-stream-db" => scratch.apply(&[b"SELECT", &value]),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn state_at(
+    store: &dyn Store,
+    piece: &Piece<'_>,
+    chain: &Chain,
+    until_ms: i64,
+    meter: &Meter,
+) -> Result<Scratch> {
+    let (base, mut scratch) = (piece.base, Scratch::new(until_ms)?);
+    let slices = slices(store, chain, base.offset)?;
+    read_snapshot(store, base, meter, |item| load(&mut scratch, item))?;
+    let (mut requests, mut last, mut stop) = (Requests::default(), base.mark.clone(), None);
+    let (mut rest, mut offset) = (slices.iter().cloned(), base.offset);
+    let share = base.bytes as f64 / (until_ms - base.mark.time_ms) as f64;
+    store.read_each(slices.iter().map(|(name, _)| name.clone()), |bytes| {
+        let ((name, range), before_ms) = (rest.next().unwrap_or_default(), last.time_ms);
+        let bytes =
+            bytes.get(range).ok_or(Reason::CorruptObject.error(format!("{name} is too short")))?;
+        requests.feed(bytes, |args, _| {
+            match mark_in(args)? {
+                _ if stop.is_some() => {}
+                Some(mark) if mark.time_ms >= until_ms => stop = Some(mark),
+                Some(mark) => last = mark,
+                None => scratch.apply(args)?,
+            }
+            Ok(())
+        })?;
+        offset += bytes.len() as u64;
+        meter.add((share * (last.time_ms - before_ms) as f64) as u64, bytes.len() as u64);
+        Ok(stop.is_none())
+    })?;
+    let remedy =
+        format!("choose a targetTime up to {}, or after a later backup", date(last.time_ms));
+    let Some(stop) = stop else {
+        let stream =
+            chain.ranges().find(|(_, range)| range.contains(&offset)).unwrap_or_default().0;
+        return Reason::MissingObject.fail(format!(
+            "the segment of {LOG}/{stream} with offset {offset} is missing; {remedy}"
+        ));
+    };
+    if stop.previous_ms != last.time_ms || !piece.slots.is_subset(&last.slots.union(&stop.slots)) {
+        return Reason::OutsideWindow
+            .fail(format!("the archive has no mark for that time; {remedy}"));
+    }
+    Ok(scratch)
+}

@@ -1,0 +1,96 @@
+//! The node's engine without threads or sockets, for replaying writes in the agent's memory.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, LazyLock};
+
+use holdfast_node::engine::core::{Core, Parts};
+use holdfast_node::messages::mailbox;
+use holdfast_node::messages::shared::Shared;
+use holdfast_store::limits::{HashSeed, Limits};
+use holdfast_store::store::{ExpiryRule, Store, StoreConfig};
+use holdfast_wire::id::BootId;
+use holdfast_wire::state::STANDALONE_DATABASES_MAX;
+
+use crate::error::{Reason, Result};
+
+/// The default encoding thresholds, with a hash seed that is random for each process.
+pub(crate) fn limits() -> Limits {
+    static SEED: LazyLock<u128> = LazyLock::new(|| RandomState::new().hash_one(0).into());
+    Limits::new(HashSeed(SEED.to_le_bytes()))
+}
+
+pub(crate) struct Scratch(Box<Core>);
+
+impl Scratch {
+    pub(crate) fn new(now_ms: i64) -> Result<Self> {
+        let build = || -> std::result::Result<Core, Box<dyn std::error::Error>> {
+            let databases = STANDALONE_DATABASES_MAX;
+            let args = ["--databases", &databases.to_string(), "--proto-max-bulk-len", "4gb"];
+            let config = holdfast_node::cli::read_config(&args.map(str::to_owned))?;
+            let log = holdfast_node::config::logging::start(&config)?;
+            let parts = Parts {
+                shared: Arc::new(Shared::new(
+                    Arc::new(config),
+                    BootId([0; 16]),
+                    String::new(),
+                    0,
+                    log,
+                )),
+                store: Store::new(StoreConfig { databases, cluster: false, seed: limits().seed }),
+                to_bus: mailbox(None).0,
+                to_disk: mailbox(None).0,
+                to_core: mailbox(None).0,
+                registry: mio::Poll::new()?.registry().try_clone()?,
+                now_ms,
+            };
+            Ok(Core::with_commands(parts, holdfast_node::commands::table::get()))
+        };
+        build()
+            .map(|core| Self(Box::new(core)))
+            .map_err(|error| Reason::InvalidSettings.error(error))
+    }
+
+    /// The keyspace, in which no key counts as expired.
+    pub(crate) fn store(&mut self) -> &mut Store {
+        self.0.store.set_expiry_rule(ExpiryRule::Ignore);
+        &mut self.0.store
+    }
+
+    pub(crate) fn libraries(&self) -> Vec<Arc<[u8]>> {
+        self.0.functions.sources()
+    }
+
+    /// Runs a request of a replication stream.
+    pub(crate) fn apply(&mut self, args: &[&[u8]]) -> Result {
+        if is_filler(args) {
+            return Ok(());
+        }
+        let result = self.0.apply_loaded(args);
+        while self.0.store.reclaim(usize::from(u16::MAX)) {}
+        result.map_err(|error| {
+            Reason::UnsupportedData.error(format!(
+                "failed to apply {}: {}",
+                shown(args),
+                error.as_str()
+            ))
+        })
+    }
+}
+
+pub(crate) fn is_one_of(args: &[&[u8]], names: &[&str]) -> bool {
+    args.first()
+        .is_some_and(|first| names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes())))
+}
+
+/// True for a request of a replication stream that changes no data.
+pub(crate) fn is_filler(args: &[&[u8]]) -> bool {
+    args.is_empty()
+        || is_one_of(args, &["ping", "replconf", "publish", "spublish", "script", "cluster"])
+}
+
+/// A command and its key, for an error message.
+pub(crate) fn shown(args: &[&[u8]]) -> String {
+    let words =
+        args.iter().take(2).map(|arg| arg.get(..100).unwrap_or(arg).escape_ascii().to_string());
+    format!("'{}'", words.collect::<Vec<_>>().join(" "))
+}

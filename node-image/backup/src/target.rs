@@ -1,0 +1,287 @@
+//! Writes to the primaries of a cluster that is closed to clients.
+//!
+//! Any error ends the load, and the next attempt starts by deleting everything. So a failover or a
+//! slot migration of the target cannot lose a write unnoticed.
+
+use std::time::Duration;
+
+use holdfast_store::number::IntText;
+use holdfast_store::rdb::{dump_payload, restore_payload};
+use holdfast_store::value::Value;
+use holdfast_wire::log_mark::Position;
+use holdfast_wire::resp::request::encode_into;
+use holdfast_wire::slot::{SLOTS, key_slot};
+
+use crate::error::{Error, Reason, Result};
+use crate::net::topology::{Shard, unserved};
+use crate::net::{Connection, Nodes};
+use crate::scratch::{Scratch, limits, shown};
+
+const BATCH_BYTES: usize = 128 << 10;
+const UNANSWERED_MAX: usize = 16;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A value and its expiry time.
+pub(crate) type Entry = (Value, Option<i64>);
+
+/// Where restored data goes.
+pub(crate) trait Sink {
+    fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result;
+    fn library(&mut self, source: &[u8]) -> Result;
+}
+
+struct Primary {
+    shard: Shard,
+    node: Connection,
+    position: Position,
+    batch: Vec<u8>,
+    db: usize,
+    unanswered: usize,
+}
+
+impl Primary {
+    fn write(&mut self, db: usize, args: &[&[u8]]) -> Result {
+        if db >= self.position.databases {
+            return Err(no_database(db));
+        }
+        if std::mem::replace(&mut self.db, db) != db {
+            encode_into(&mut self.batch, &["SELECT", &db.to_string()]);
+        }
+        encode_into(&mut self.batch, args);
+        if self.batch.len() >= BATCH_BYTES { self.send() } else { Ok(()) }
+    }
+
+    fn send(&mut self) -> Result {
+        let mut batch = std::mem::take(&mut self.batch);
+        for chunk in batch.chunks(2 * BATCH_BYTES) {
+            self.node.send(&[b"HOLDFAST", &b"LOAD"[..], chunk])?;
+            self.unanswered += 1;
+            self.wait(UNANSWERED_MAX)?;
+        }
+        batch.clear();
+        batch.shrink_to(4 * BATCH_BYTES);
+        self.batch = batch;
+        Ok(())
+    }
+
+    fn wait(&mut self, unanswered_max: usize) -> Result {
+        while self.unanswered > unanswered_max {
+            self.node.success()?;
+            self.unanswered -= 1;
+        }
+        Ok(())
+    }
+
+    /// The number of keys, if the node is still the same primary.
+    fn keys(&mut self) -> Result<u64> {
+        let position = self.node.position()?;
+        let own = self.node.shards("HOLDFAST")?.into_iter().find(|shard| shard.id == self.shard.id);
+        let own = own
+            .filter(|own| own.slots == self.shard.slots && position.stream == self.position.stream);
+        self.shard = own.ok_or_else(|| self.node.error("the node's role or slots have changed"))?;
+        Ok(position.keys)
+    }
+}
+
+pub(crate) fn no_database(db: usize) -> Error {
+    Reason::UnsupportedData.error(format!(
+        "the data uses database {db}; that needs spec.mode Standalone and spec.databases above {db}"
+    ))
+}
+
+/// Decodes the replies to DUMP and PEXPIRETIME.
+pub(crate) fn decode(
+    key: &[u8],
+    payload: Option<&[u8]>,
+    expiry_ms: Option<i64>,
+) -> Result<Option<Entry>> {
+    let Some(payload) = payload.filter(|_| expiry_ms != Some(-2)) else { return Ok(None) };
+    let value = restore_payload(payload, &limits())
+        .map_err(|error| Error::of_rdb(&format!("key {}", shown(&[key])), &error))?;
+    Ok(Some((value, expiry_ms.filter(|at_ms| *at_ms >= 0))))
+}
+
+pub(crate) struct Target {
+    primaries: Vec<Primary>,
+    /// For each slot, an index into `primaries`.
+    owners: Vec<usize>,
+    /// Collects the function libraries, which go to every primary.
+    functions: Scratch,
+}
+
+fn serving_shards(nodes: &Nodes) -> Result<Vec<Shard>> {
+    let mut shards = nodes.shards()?;
+    shards.retain(|shard| !shard.slots.is_empty());
+    match unserved(&shards).len() {
+        0 => Ok(shards),
+        count => Reason::ClusterUnavailable.fail(format!("{count} slots have no serving primary")),
+    }
+}
+
+impl Target {
+    /// Connects, and deletes all keys and functions.
+    pub(crate) fn begin(nodes: &Nodes) -> Result<Self> {
+        let (mut primaries, mut owners) = (Vec::new(), vec![0; SLOTS.into()]);
+        for shard in serving_shards(nodes)? {
+            let (node, position) = nodes.primary(&shard)?;
+            if !position.is_closed {
+                return Err(node.error("the node serves clients, so its data is not replaced"));
+            }
+            node.set_timeout(TIMEOUT)?;
+            shard.slots.iter().for_each(|slot| owners[usize::from(slot.0)] = primaries.len());
+            primaries.push(Primary {
+                shard,
+                node,
+                position,
+                batch: Vec::new(),
+                db: 0,
+                unanswered: 0,
+            });
+        }
+        for primary in &mut primaries {
+            primary.node.call(&["HOLDFAST", "LOAD-BEGIN"])?;
+        }
+        Ok(Self { primaries, owners, functions: Scratch::new(0)? })
+    }
+
+    pub(crate) fn databases(&self) -> usize {
+        self.primaries.iter().map(|one| one.position.databases).min().unwrap_or(1)
+    }
+
+    /// The sum of `maxmemory`, or `None` if it is unlimited.
+    pub(crate) fn room_bytes(&self) -> Option<u64> {
+        self.primaries
+            .iter()
+            .map(|one| Some(one.position.max_memory_bytes).filter(|max| *max > 0))
+            .sum()
+    }
+
+    /// Keys with the same owner can be used in one request.
+    pub(crate) fn owner(&self, key: &[u8]) -> usize {
+        self.owners[usize::from(key_slot(key).0)]
+    }
+
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.primaries.len() > 1
+    }
+
+    /// Queues a request for the owner of `key`.
+    pub(crate) fn write(&mut self, db: usize, key: &[u8], args: &[&[u8]]) -> Result {
+        let owner = self.owner(key);
+        self.primaries[owner].write(db, args)
+    }
+
+    pub(crate) fn broadcast(&mut self, db: usize, args: &[&[u8]]) -> Result {
+        self.primaries.iter_mut().try_for_each(|primary| primary.write(db, args))
+    }
+
+    /// Sets or deletes a key.
+    pub(crate) fn replace(&mut self, db: usize, key: &[u8], entry: Option<Entry>) -> Result {
+        match entry {
+            Some((value, expiry_ms)) => self.put(db, key, &value, expiry_ms),
+            None => self.write(db, key, &[b"UNLINK", key]),
+        }
+    }
+
+    /// Waits until every queued request has run.
+    pub(crate) fn flush(&mut self) -> Result {
+        self.primaries.iter_mut().try_for_each(Primary::send)?;
+        self.primaries.iter_mut().try_for_each(|primary| primary.wait(0))
+    }
+
+    pub(crate) fn fetch<K: AsRef<[u8]>>(
+        &mut self,
+        db: usize,
+        keys: &[K],
+    ) -> Result<Vec<Option<Entry>>> {
+        self.flush()?;
+        let (db, mut requests) = (db.to_string(), vec![Vec::new(); self.primaries.len()]);
+        for key in keys.iter().map(K::as_ref) {
+            encode_into(
+                &mut requests[self.owner(key)],
+                &[b"HOLDFAST", &b"LOAD-DUMP"[..], db.as_bytes(), key],
+            );
+        }
+        self.primaries
+            .iter_mut()
+            .zip(requests)
+            .try_for_each(|(one, bytes)| one.node.write(&bytes))?;
+        let read = |key: &[u8]| {
+            let owner = self.owner(key);
+            let node = &mut self.primaries[owner].node;
+            match node.success()?.as_array() {
+                Some([payload, expiry]) => decode(key, payload.as_bytes(), expiry.as_integer()),
+                _ => Err(node.error("invalid reply to LOAD-DUMP")),
+            }
+        };
+        keys.iter().map(K::as_ref).map(read).collect()
+    }
+
+    /// Counts the keys. Fails if the cluster has changed since the load began.
+    pub(crate) fn keys(&mut self) -> Result<u64> {
+        self.flush()?;
+        self.primaries.iter_mut().map(Primary::keys).sum()
+    }
+
+    /// Loads the functions, and waits until the replicas have everything. Returns the key count.
+    pub(crate) fn finish(&mut self) -> Result<u64> {
+        for source in self.functions.libraries() {
+            self.broadcast(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &source])?;
+        }
+        self.keys()?;
+        for primary in &mut self.primaries {
+            // A replica that has failed drops out of the list.
+            while let count @ 1.. = primary.shard.replicas.len() as i64
+                && primary.node.call(&["WAIT", &count.to_string(), "5000"])?.as_integer()
+                    < Some(count)
+            {
+                tracing::info!("Waiting for the replicas of {}.", primary.node.address);
+                primary.keys()?;
+            }
+        }
+        self.keys()
+    }
+}
+
+impl Sink for Target {
+    fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
+        let at = IntText::new(expiry_ms.map_or(0, |at_ms| at_ms.max(1)));
+        match (value, expiry_ms) {
+            (Value::String(string), None) => self.write(db, key, &[b"SET", key, &string.text()]),
+            (Value::String(string), _) => {
+                self.write(db, key, &[b"SET", key, &string.text(), b"PXAT", &at])
+            }
+            _ => {
+                let payload = dump_payload(value, &limits());
+                self.write(db, key, &[b"RESTORE", key, &at, &payload, b"REPLACE", b"ABSTTL"])
+            }
+        }
+    }
+
+    /// Shards can have different libraries of one name. The first one wins.
+    fn library(&mut self, source: &[u8]) -> Result {
+        if self.functions.libraries().iter().any(|known| **known == *source) {
+            return Ok(());
+        }
+        match self.functions.apply(&[b"FUNCTION", b"LOAD", source]) {
+            Err(error) if error.message.ends_with("already exists") => {
+                tracing::warn!("The shards differ in their functions; keeping the first: {error}.");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}
+
+/// Admits clients. A replica that is missed follows with the next change of its configuration file.
+pub(crate) fn open(nodes: &Nodes) -> Result {
+    for shard in serving_shards(nodes)? {
+        let (mut primary, position) = nodes.primary(&shard)?;
+        primary.call(&["HOLDFAST", "LOAD-END"])?;
+        for (mut replica, _) in shard.replicas.iter().flat_map(|one| nodes.replica(one, &position))
+        {
+            replica.call(&["HOLDFAST", "LOAD-END"])?;
+        }
+    }
+    Ok(())
+}
