@@ -74,6 +74,15 @@ pub enum ActError {
         #[source]
         source: LinkError,
     },
+    /// The backup agent did not answer.
+    #[error("failed to {what}: {source}")]
+    Agent {
+        /// A description of the effect.
+        what: String,
+        /// The connection's error.
+        #[source]
+        source: std::io::Error,
+    },
     /// The fencing token could not be raised above one that a node has seen.
     #[error("failed to {what}: {source}")]
     Token {
@@ -108,6 +117,7 @@ impl ActError {
                 other => other.to_string(),
             },
             Self::Node { source, .. } => source.to_string(),
+            Self::Agent { source, .. } => source.to_string(),
             Self::Token { source, .. } => source.to_string(),
             Self::Deadline { .. } => "timed out".to_owned(),
             Self::Unreachable { .. } => {
@@ -266,6 +276,7 @@ fn needs_write(
     last_at: Option<Instant>,
 ) -> bool {
     let Some(stands) = stands else { return true };
+    let stage = |status: &RedisClusterStatus| status.bootstrap.as_ref().map(|one| one.stage);
     let turned = stands.conditions.len() != status.conditions.len()
         || stands.conditions.iter().zip(&status.conditions).any(|(old, new)| {
             (&old.type_, &old.status, &old.reason) != (&new.type_, &new.status, &new.reason)
@@ -273,6 +284,7 @@ fn needs_write(
     turned
         || stands == status
         || stands.phase != status.phase
+        || stage(stands) != stage(status)
         || stands.selector != status.selector
         || (&stands.data_losses, &stands.oom_kills) != (&status.data_losses, &status.oom_kills)
         || Carried::from_status(Some(stands)) != Carried::from_status(Some(status))

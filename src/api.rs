@@ -1,6 +1,7 @@
 //! The `RedisCluster` object: its spec, status, schema and validation rules, and the names of
 //! labels and annotations.
 
+mod backup;
 pub mod conditions;
 mod crd;
 #[deny(clippy::indexing_slicing)]
@@ -13,7 +14,8 @@ mod spread_attempt;
 mod status;
 mod storage_status;
 
-pub use crd::{crd, crd_yaml};
+pub use backup::*;
+pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};
 pub use secrets::SecretPurpose;
 pub use spec::*;

@@ -4,6 +4,7 @@
 //! pass. It is plain data, including the time of the observation. A node that did not answer is
 //! [`NodeView::Silent`], which never implies that the node is gone.
 
+mod backup;
 mod irregular;
 mod placement;
 mod set_state;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{Carried, LastServed, SecretKey};
 use crate::resources::{self, Kind};
+pub use backup::{AgentFact, BackupFacts};
 pub use irregular::IrregularSlots;
 pub use placement::{Host, HostHealth, Placement, PlacementHistory};
 pub use set_state::SetState;
@@ -85,6 +87,8 @@ pub struct Observed {
     pub arbiter_obstacle: Option<Obstacle>,
     /// The last two processes of each shard that the operator has seen with slots.
     pub served: Vec<LastServed>,
+    /// The backups and their agent.
+    pub backups: BackupFacts,
 }
 
 /// The name of an object that the cluster needs and may not create.

@@ -144,6 +144,9 @@ async fn show(kubernetes: &Kubernetes) {
     let mut printer = Printer::default();
     let mut changes = kubernetes.api.changes();
     let mut told = false;
+    if progress::has_bootstrap(&kubernetes.api) {
+        eprintln!("export KUBECONFIG={}", kubernetes.kubeconfig.display());
+    }
     loop {
         changes.mark_unchanged();
         let progress = progress::current(&kubernetes.api);

@@ -41,7 +41,19 @@ enum Command {
         args: Vec<String>,
     },
     /// Print the CustomResourceDefinition.
-    Crd,
+    Crd {
+        /// Print that of RedisBackup instead.
+        #[arg(long)]
+        backups: bool,
+    },
+    /// List or verify the backups in a store, without a cluster.
+    #[cfg(feature = "local")]
+    #[command(disable_help_flag = true)]
+    Backup {
+        /// The arguments of holdfast-backup.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
+    },
 }
 
 #[derive(Args)]
@@ -102,13 +114,19 @@ fn main() -> ExitCode {
             holdfast::local::die_with_parent();
             return holdfast_node::main_with_args(args);
         }
-        Command::Crd => print_crd(),
+        #[cfg(feature = "local")]
+        Command::Backup { args } => {
+            holdfast::local::die_with_parent();
+            return holdfast_backup::main_with_args(args);
+        }
+        Command::Crd { backups } => print_crd(backups),
     };
     exit_code("holdfast", done)
 }
 
-fn print_crd() -> Result<(), String> {
-    let text = holdfast::api::crd_yaml().map_err(|e| format!("failed to render the CRD: {e}"))?;
+fn print_crd(backups: bool) -> Result<(), String> {
+    let text = if backups { holdfast::api::backup_crd_yaml() } else { holdfast::api::crd_yaml() };
+    let text = text.map_err(|e| format!("failed to render the CRD: {e}"))?;
     print!("{text}");
     Ok(())
 }

@@ -8,6 +8,7 @@
 //! one.
 
 mod add_ons;
+mod backup;
 pub(crate) mod connection;
 mod history;
 mod kube;
@@ -152,5 +153,7 @@ pub async fn observe(
     history.digest(&mut observed, ended);
     observed.machines = kube::machines(ctx, &observed).await;
     history.placement.observe(ctx, key, &object, &mut observed, has_time).await;
-    Ok(Some(Observation { key: key.clone(), object, observed, control_password }))
+    let mut all = Observation { key: key.clone(), object, observed, control_password };
+    all.observed.backups = history.backups.observe(ctx, &all, has_time).await;
+    Ok(Some(all))
 }

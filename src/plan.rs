@@ -7,6 +7,7 @@
 
 mod adoption;
 pub(crate) mod arbiters;
+pub(crate) mod backup;
 pub(crate) mod balance;
 mod bootstrap;
 mod connection;
@@ -46,6 +47,7 @@ mod volumes;
 mod waiting;
 mod zone;
 
+pub use backup::BackupStep;
 pub use metadata::MetadataPatch;
 pub use set_patch::{EditCause, SetChange, SetPatch};
 pub use step::{Address, FailoverMode, Proof, SlotRepair, Step};
@@ -150,6 +152,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     presence::label_roles(&context, &mut plan);
     metadata::metadata(&context, &mut plan);
     hibernation::begin(&context, &mut plan);
+    backup::backups(&context, &mut plan);
     plan.waiting_on.sort();
     plan.waiting_on.dedup();
     plan

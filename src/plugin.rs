@@ -3,6 +3,7 @@
 //! It uses the API server with the user's own credentials. An operation is an edit of the
 //! `RedisCluster`: the operator carries it out, and the plugin shows the progress.
 
+mod backup;
 mod cli;
 mod completion;
 mod connection;
@@ -201,6 +202,8 @@ enum Command {
         #[command(flatten)]
         connect: connection::ConnectOptions,
     },
+    #[command(flatten)]
+    Backup(backup::BackupCommand),
     /// Print a shell completion script.
     Completion {
         /// What the script is for.
@@ -291,7 +294,8 @@ impl Session {
 
     async fn pods(&self, name: &str) -> Result<Vec<Pod>, PluginError> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-        let of_cluster = ListParams::default().labels(&format!("{LABEL_CLUSTER}={name}"));
+        let nodes = format!("{LABEL_CLUSTER}={name},app.kubernetes.io/name!=holdfast-agent");
+        let of_cluster = ListParams::default().labels(&nodes);
         let pods = pods.list(&of_cluster).await.map_err(api_error("list the pods".to_owned()))?;
         Ok(pods.items)
     }
@@ -397,6 +401,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Wake { name, wait } => {
             operations::hibernate(&session, &name, false, wait.duration()).await
         }
+        Command::Backup(command) => backup::run(&session, command).await,
         Command::Pause { name } => operations::pause(&session, &name, true).await,
         Command::Resume { name } => operations::pause(&session, &name, false).await,
         Command::Verify { name, .. } => {

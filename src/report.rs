@@ -8,6 +8,8 @@
 
 mod agreement;
 mod autoscaling;
+mod backup;
+mod bootstrap;
 mod capacity;
 mod conditions;
 mod credentials;
@@ -84,6 +86,8 @@ pub fn report(
     let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
+        backup: facts.backup_status(standing.backup.as_ref(), &cluster_id),
+        bootstrap: facts.bootstrap_status(standing.bootstrap.as_ref()),
         cluster_id,
         formed: carried.formed,
         template_version: carried.template_version.unwrap_or_default() as i32,
@@ -116,6 +120,7 @@ pub fn report(
     keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
     events.extend(incidents);
+    events.extend(outcome.done.iter().filter_map(backup::event));
     events.extend(conflicts.map(|message| events::note(true, "NameConflict", message)));
     events.extend(events::of_deletion(observed, outcome));
     events.extend(placement::majority_event(&standing, &status));

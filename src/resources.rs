@@ -4,6 +4,7 @@
 //! The same spec always gives the same bytes. Their hash is stored in an annotation, which tells
 //! the planner whether the desired object has changed.
 
+mod agent;
 mod arbiters;
 mod certificate;
 mod config_map;
@@ -22,6 +23,8 @@ mod service_account;
 mod stateful_set;
 mod users;
 
+pub(crate) use agent::agent_client_port;
+pub use agent::{AGENT_PROGRAM, agent_name, agent_names, agent_objects, backup_directory};
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
 pub(crate) use config_map::{backlog_in, directive_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};
@@ -35,9 +38,11 @@ pub use secret::secret;
 pub(crate) use service::is_of_a_role;
 pub use service::{nodes_name, replicas_name};
 pub use stateful_set::stateful_set;
+#[cfg(feature = "client")]
+pub(crate) use users::KEYS as USERS_KEYS;
 pub(crate) use users::with_former_digests;
-pub(crate) use users::{KEYS as USERS_KEYS, users_in, users_with};
 pub use users::{PasswordDigest, PasswordRecord, users, users_name, users_text};
+pub(crate) use users::{users_in, users_with};
 
 use std::collections::BTreeMap;
 
@@ -149,6 +154,11 @@ pub fn is_child_name(cluster: &str, kind: Kind, name: &str) -> bool {
                 || name == nodes_name(cluster)
                 || pod.is_some()
                 || is_of_a_role(cluster, name)
+        }
+        Kind::NetworkPolicy | Kind::StatefulSet
+            if agent_names(cluster).iter().any(|own| own == name) =>
+        {
+            true
         }
         Kind::NetworkPolicy => name == nodes_name(cluster) || name == arbiters_name(cluster),
         Kind::Certificate | Kind::PodMonitor => name == nodes_name(cluster),

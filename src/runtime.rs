@@ -1,6 +1,7 @@
 //! What the stages with I/O share: the API client, the watch caches, connections to nodes, the
 //! leader's Lease, events and metrics. Logging and terminal output are here too.
 
+pub(crate) mod agent;
 pub mod cache;
 pub mod events;
 pub mod lease;

@@ -18,6 +18,7 @@ use crate::api::{
     SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
 
+mod backup;
 mod metadata;
 mod options;
 mod passwords;
@@ -25,6 +26,9 @@ mod pod_template;
 mod sizes;
 mod users;
 
+pub use backup::BackupSettings;
+#[cfg(feature = "client")]
+pub(crate) use backup::stage as bootstrap_stage;
 pub use metadata::ObjectSettings;
 pub use options::EngineOptions;
 pub use passwords::{PasswordSource, PasswordSources};
@@ -183,6 +187,8 @@ pub struct ValidatedCluster {
     pub paused: bool,
     /// All pods are to be stopped.
     pub hibernate: bool,
+    /// Backups, and the restore or import.
+    pub backups: BackupSettings,
 }
 
 impl ValidatedCluster {
@@ -310,7 +316,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         failback: spec.failover.failback,
         spread_attempt: crate::api::SpreadAttempt::of(object),
         lost_node: spec.failover.lost_node,
-        rebalance: spec.rebalance.policy,
+        rebalance: backup::rebalance_policy(object),
         tolerance_percent: spec.rebalance.tolerance_percent,
         rebalance_asked: !annotation(object, ANNOTATION_REBALANCE).is_empty(),
         max_concurrent_migrations: usize::from(spec.rebalance.max_concurrent.max(1)),
@@ -321,6 +327,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         deletion_policy: spec.deletion_policy,
         paused: spec.paused,
         hibernate: spec.hibernate,
+        backups: backup::check(object, faults),
     }
 }
 

@@ -66,6 +66,8 @@ pub enum Effect {
     },
     /// A merge patch of a StatefulSet.
     PatchSet(Box<SetPatch>),
+    /// A request to the backup agent, or a write of its pod or of a RedisBackup.
+    Backup(Box<crate::plan::BackupStep>),
     /// Deletion of the object with this uid, and of no other.
     Delete {
         /// Its kind.
@@ -157,6 +159,7 @@ impl Effect {
             Self::Refresh { .. } => "Refresh",
             Self::Grow { .. } => "Grow",
             Self::PatchSet(_) => "PatchSet",
+            Self::Backup(_) => "Backup",
             Self::Delete { .. } => "Delete",
             Self::Finalizers(_) => "Finalizers",
             Self::Annotate(..) => "Annotate",
@@ -187,6 +190,7 @@ impl Effect {
             Self::Grow { claim, size, .. } => {
                 format!("expand PersistentVolumeClaim {claim} to {size}")
             }
+            Self::Backup(step) => step.to_string(),
             Self::PatchSet(patch) => patch.to_string(),
             Self::Delete { what, name, .. } => format!("delete {} {name}", what.kind()),
             Self::Finalizers(names) => format!("set the finalizers to {names:?}"),
@@ -242,6 +246,7 @@ pub fn effects_of(step: &Step, object: &Arc<RedisCluster>) -> Vec<Effect> {
         }
         Step::PatchStatefulSet(patch) => vec![Effect::PatchSet(patch.clone())],
         Step::DeleteVolume { name, uid } => vec![delete(Deleted::Volume, name, uid)],
+        Step::Backup(step) => vec![Effect::Backup(step.clone())],
         _ => node_commands(step),
     }
 }
@@ -262,11 +267,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             let id = node_id.to_string();
             vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
-        Step::Abandon { on, node_id } => {
-            let id = node_id.to_string();
-            let both = [["HOLDFAST", "SUPERSEDE", &id], ["CLUSTER", "FORGET", &id]];
-            both.map(|words| command_or(on, &words, &[])).into()
-        }
+        Step::Abandon { on, node_id } => abandon(on, &node_id.to_string()),
         Step::SetVoters { on, arbiters } => vec![voters(on, *arbiters)],
         Step::SetConfigEpoch { on, epoch } => set_config_epoch(on, *epoch),
         Step::AddSlots { on, slots, lost } => {
@@ -311,6 +312,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         | Step::ForceDeletePod { .. }
         | Step::LabelRole { .. }
         | Step::PatchMetadata(_)
+        | Step::Backup(_)
         | Step::RefreshMounts { .. }
         | Step::DeleteStatefulSet { .. }
         | Step::OrphanPods { .. }
@@ -318,6 +320,11 @@ fn node_commands(step: &Step) -> Vec<Effect> {
         | Step::GrowVolume { .. }
         | Step::DeleteVolume { .. } => Vec::new(),
     }
+}
+
+fn abandon(on: &Address, id: &str) -> Vec<Effect> {
+    let both = [["HOLDFAST", "SUPERSEDE", id], ["CLUSTER", "FORGET", id]];
+    both.map(|words| command_or(on, &words, &[])).into()
 }
 
 fn cancel_migrations(on: &Address) -> Effect {

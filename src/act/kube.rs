@@ -5,6 +5,8 @@
 //! observed uid as its precondition. Each response goes into the cache at once, so that the next
 //! reconcile sees the write.
 
+mod backup;
+
 use std::time::Duration;
 
 use ::kube::api::{
@@ -90,6 +92,7 @@ pub(super) async fn perform(
             patch_metadata(ctx, observation, key, annotations, &what).await
         }
         Effect::Publish(note) => within(&what, ctx.events.publish(client, cluster, note)).await,
+        Effect::Backup(step) => backup::perform(ctx, observation, step).await,
         Effect::Order(_) => Ok(()),
     }
 }

@@ -62,11 +62,17 @@ pub enum ConditionType {
     OOMKilled,
     /// All pods are stopped, as `spec.hibernate` asks.
     Hibernated,
+    /// The store works, and the last backup has not failed; only with `spec.backup`.
+    BackupReady,
+    /// Recent writes can be restored; only with `spec.backup.continuous`.
+    ContinuousArchiving,
+    /// The restore or the import is complete; only with `spec.bootstrap`.
+    Bootstrapped,
 }
 
 impl ConditionType {
     /// All of them, in the order of the status.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 31] = [
         Self::Ready,
         Self::Available,
         Self::Progressing,
@@ -95,6 +101,9 @@ impl ConditionType {
         Self::DataLost,
         Self::OOMKilled,
         Self::Hibernated,
+        Self::BackupReady,
+        Self::ContinuousArchiving,
+        Self::Bootstrapped,
     ];
 
     /// Kubernetes' polarity: whether True is what one wants to read.
@@ -108,6 +117,9 @@ impl ConditionType {
             | Self::ConfigApplied
             | Self::CredentialsApplied
             | Self::TLSReady
+            | Self::BackupReady
+            | Self::ContinuousArchiving
+            | Self::Bootstrapped
             | Self::MemorySafe => true,
             Self::Progressing
             | Self::Degraded
@@ -151,6 +163,9 @@ impl ConditionType {
             Self::MajorityAtRisk => "MajorityAtRisk",
             Self::Paused => "Paused",
             Self::Hibernated => "Hibernated",
+            Self::BackupReady => "BackupReady",
+            Self::ContinuousArchiving => "ContinuousArchiving",
+            Self::Bootstrapped => "Bootstrapped",
             Self::Fenced => "Fenced",
             Self::ConfigApplied => "ConfigApplied",
             Self::CredentialsApplied => "CredentialsApplied",

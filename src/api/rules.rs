@@ -249,6 +249,30 @@ pub const RULES: &[Rule] = &[
         path: "spec.shards",
         holds: |new, _| new.spec.mode != Mode::Standalone || new.spec.shards == 1,
     },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.bootstrap) || has(oldSelf.bootstrap)",
+        message: "bootstrap cannot be added to an existing cluster; create a new RedisCluster",
+        field_path: Some(".bootstrap"),
+        path: "spec.bootstrap",
+        holds: |new, old| {
+            new.spec.bootstrap.is_none() || old.is_none_or(|old| old.spec.bootstrap.is_some())
+        },
+    },
+    Rule {
+        scope: Scope::Object,
+        cel: "has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(oldSelf.status) || \
+              !has(oldSelf.status.bootstrap) || oldSelf.status.bootstrap.stage != 'Loading'",
+        message: "bootstrap cannot be removed while the data is incomplete; correct it, or delete \
+                  the cluster",
+        field_path: Some(".spec.bootstrap"),
+        path: "spec.bootstrap",
+        holds: |new, old| {
+            let status = old.and_then(|old| old.spec.bootstrap.as_ref().and(old.status.as_ref()));
+            let stage = status.and_then(|status| Some(status.bootstrap.as_ref()?.stage));
+            new.spec.bootstrap.is_some() || stage != Some(super::BootstrapStage::Loading)
+        },
+    },
 ];
 
 /// The rules that do not hold for this change, in the order of the table.

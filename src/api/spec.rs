@@ -17,6 +17,7 @@ use super::status::RedisClusterStatus;
 
 mod access;
 mod autoscaling;
+mod backup;
 mod lost_node;
 mod metadata;
 mod mode;
@@ -28,6 +29,7 @@ mod storage;
 
 pub use access::*;
 pub use autoscaling::*;
+pub use backup::*;
 pub use lost_node::*;
 pub use metadata::*;
 pub use mode::*;
@@ -167,6 +169,13 @@ pub struct RedisClusterSpec {
     /// How nodes persist their data to the volume. Off by default.
     #[serde(default)]
     pub persistence: Persistence,
+    /// Backups and continuous archiving. Applied without a restart. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
+    /// Fills a new cluster from a backup or another server. Clients are kept out until that is
+    /// complete. It cannot be added later. Remove it afterwards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Bootstrap>,
     /// Node directives by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. Most
     /// take effect within 10 s without a restart; see the ConfigApplied condition. Directives
     /// that are read only at startup trigger a rolling restart and are listed in

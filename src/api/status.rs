@@ -18,8 +18,8 @@ pub struct RedisClusterStatus {
     /// the object.
     pub observed_generation: i64,
     /// Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
-    /// Blocked, Paused, Hibernating, Hibernated, Waking, Deleting or Invalid. Scripts should use
-    /// `conditions`.
+    /// Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Deleting or Invalid.
+    /// Scripts should use `conditions`.
     pub phase: String,
     /// Number of existing shards.
     pub shards: i32,
@@ -110,6 +110,12 @@ pub struct RedisClusterStatus {
     /// Directives in `spec.config` that are not in effect. Absent if none is pending or rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<ConfigStatus>,
+    /// The backups and the times that can be restored. Absent without `spec.backup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::BackupStatus>,
+    /// The restore or the import. Absent without `spec.bootstrap`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<super::BootstrapStatus>,
     /// Incidents in which a shard came back with fewer keys than it had. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_losses: Option<Incidents>,

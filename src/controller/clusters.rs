@@ -21,12 +21,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::FutureExt;
-use k8s_openapi::jiff::Timestamp;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::act::PublishState;
+use crate::api::conditions::ConditionType;
 use crate::controller::reconcile::{Pass, ReconcileError, reconcile};
 use crate::observe::ClusterHistory;
 use crate::plan::Plan;
@@ -128,7 +128,9 @@ async fn reconcile_loop(
         let wait = match result {
             Ok(None) => break,
             Ok(Some(pass)) => {
-                backoff.after(&pass, history.is_settling() || published.pending, started)
+                let wait =
+                    backoff.after(&pass, history.is_settling() || published.pending, started);
+                wait.min(pass.agent_poll.unwrap_or(wait))
             }
             Err(e) => {
                 tracing::warn!(
@@ -278,13 +280,32 @@ fn count(
         let total = incidents.as_ref().map_or(0, |incidents| incidents.total.unsigned_abs());
         family.get_or_create(&cluster).inner().store(total, Relaxed);
     }
-    let expiry = status.certificate.as_ref().and_then(|held| held.not_after.parse().ok());
-    match expiry.map(|at: Timestamp| at.as_second() as f64) {
-        Some(at) => {
-            metrics.certificate_expiry.get_or_create(&cluster).set(at);
+    let seconds = |time: &String| Some(crate::api::ms_of(time)? / 1000);
+    let backup = status.backup.as_ref();
+    for (family, value) in [
+        (
+            &metrics.certificate_expiry,
+            status.certificate.as_ref().and_then(|held| seconds(&held.not_after)),
+        ),
+        (
+            &metrics.last_backup,
+            backup.map(|one| one.last_backup_time.as_ref().and_then(seconds).unwrap_or(0)),
+        ),
+        (
+            &metrics.scheduled_backup,
+            backup.and_then(|one| seconds(one.last_schedule_time.as_ref()?)),
+        ),
+        (&metrics.archive_lag, backup.and_then(|one| one.archive_lag_seconds)),
+    ] {
+        match value {
+            Some(value) => _ = family.get_or_create(&cluster).set(value as f64),
+            None => _ = family.remove(&cluster),
         }
-        None => {
-            metrics.certificate_expiry.remove(&cluster);
+    }
+    // An alert must end when its feature is turned off.
+    for kind in ConditionType::ALL.map(ConditionType::as_str) {
+        if status.conditions.iter().all(|condition| condition.type_ != kind) {
+            metrics.conditions.remove(&condition_labels(key, kind));
         }
     }
     for condition in &status.conditions {

@@ -1,12 +1,16 @@
 //! One reconcile of one cluster: observe, validate, plan, act, report.
 
+use std::time::Duration;
+
 use crate::act::{self, ActError, PublishState};
-use crate::observe::{self, ClusterHistory, ObserveError};
-use crate::plan::{Plan, plan, plan_for_invalid_spec};
+use crate::api::BootstrapStage;
+use crate::observe::{self, ClusterHistory, Observation, ObserveError};
+use crate::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use crate::report::{report, report_invalid};
+use crate::resources::agent_name;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
-use crate::validate::validate_partially;
+use crate::validate::{ValidatedCluster, validate_partially};
 
 /// Why a reconcile ended early. Completed steps stay, and the next reconcile continues from there.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +32,8 @@ pub struct Pass {
     pub is_under_way: bool,
     /// What was planned.
     pub plan: Plan,
+    /// When to ask the backup agent again, if it is busy. It cannot wake the operator.
+    pub agent_poll: Option<Duration>,
 }
 
 /// Reconciles one cluster once. `None` if the RedisCluster does not exist.
@@ -39,7 +45,7 @@ pub async fn reconcile(
 ) -> Result<Option<Pass>, ReconcileError> {
     let Some(mut observation) = observe::observe(ctx, key, history).await? else { return Ok(None) };
     let (cluster, faults) = validate_partially(&observation.object, &ctx.defaults);
-    let (plan, faults) = match ctx.shelves.fault_of(key) {
+    let (mut plan, faults) = match ctx.shelves.fault_of(key) {
         Some(unreadable) => (Plan::default(), vec![unreadable]),
         None if faults.is_empty() => {
             let first = plan(&cluster, &observation.observed);
@@ -63,5 +69,34 @@ pub async fn reconcile(
     };
     let is_under_way = faults.is_empty() && reported.status.operation.is_some();
     act::publish(ctx, &observation, &outcome.done, reported, published).await?;
-    Ok(Some(Pass { silent_nodes: observation.silent_nodes(), is_under_way, plan }))
+    let agent_poll = agent_poll(&cluster, &observation, &plan);
+    // The progress of a backup is no reason to reconcile faster.
+    plan.steps.retain(|step| !matches!(step, Step::Backup(_)));
+    Ok(Some(Pass { silent_nodes: observation.silent_nodes(), is_under_way, plan, agent_poll }))
+}
+
+fn agent_poll(
+    cluster: &ValidatedCluster,
+    observation: &Observation,
+    plan: &Plan,
+) -> Option<Duration> {
+    let (settings, state) = (&cluster.backups, observation.observed.backups.state());
+    agent_name(cluster)?;
+    let refused = state.and_then(|state| Some(&state.refused_cutover.as_ref()?.0));
+    let is_cutting_over = settings.cutover.as_ref().is_some_and(|one| Some(&one.id) != refused);
+    let is_continuous = settings.backup.iter().any(|backup| backup.continuous);
+    let poll_ms = match (settings.stage, state) {
+        (_, None) => 2000,
+        // Writers are waiting.
+        (BootstrapStage::Opening, _) => 100,
+        (BootstrapStage::Loading, Some(state)) if is_cutting_over && state.lag.is_some() => 100,
+        (BootstrapStage::Completed, Some(state))
+            if state.instructions.tasks.is_empty() && plan.steps.is_empty() =>
+        {
+            (state.backups.is_none() || is_continuous && state.windows.is_empty())
+                .then_some(2000)?
+        }
+        _ => 1000,
+    };
+    Some(Duration::from_millis(poll_ms))
 }

@@ -76,7 +76,9 @@ impl Observed {
 
     /// The arbiters' StatefulSet.
     pub(crate) fn arbiter_set(&self) -> Option<&ObjectFact> {
-        self.objects.iter().find(|fact| fact.kind == Kind::StatefulSet)
+        self.objects
+            .iter()
+            .find(|fact| fact.kind == Kind::StatefulSet && fact.name.ends_with("-arbiter"))
     }
 
     /// Whether every pod is ready, and none has started or changed its state recently.

@@ -63,9 +63,8 @@ pub fn seed_objects(store: &mut ApiStore, now_ms: i64) -> Result<(), Failure> {
         "volumeBindingMode": "Immediate"});
     apply(&classes, name, class)?;
     let definitions = TypeId::new("apiextensions.k8s.io", "customresourcedefinitions");
-    let crd = serde_json::to_value(crate::api::crd())
-        .map_err(|e| Failure::BadRequest(format!("failed to convert the CRD to JSON: {e}")))?;
-    apply(&definitions, RedisCluster::crd_name(), crd)
+    apply(&definitions, crate::api::RedisBackup::crd_name(), json!(crate::api::backup_crd()))?;
+    apply(&definitions, RedisCluster::crd_name(), json!(crate::api::crd()))
 }
 
 /// Simulates a reboot of the Kubernetes node: the pods exist, but no container runs.

@@ -152,8 +152,8 @@ struct Addresses {
     next: u16,
 }
 
-/// The client port, which is probed to see whether an address is in use.
-const PROBED_PORT: u16 = 6379;
+/// The ports that are probed to see whether an address is in use.
+const PROBED_PORTS: [u16; 2] = [crate::resources::CLIENT_PORT, crate::resources::CONTROL_PORT];
 
 impl Addresses {
     /// The next free address of 127.10.0.0/16.
@@ -162,7 +162,8 @@ impl Addresses {
             self.next = self.next.wrapping_add(1);
             let [high, low] = self.next.to_be_bytes();
             let address = Ipv4Addr::new(127, 10, high, low);
-            if low != 0 && low != 255 && TcpListener::bind((address, PROBED_PORT)).is_ok() {
+            let is_free = |port| TcpListener::bind((address, port)).is_ok();
+            if low != 0 && low != 255 && PROBED_PORTS.into_iter().all(is_free) {
                 return address;
             }
         }

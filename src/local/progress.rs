@@ -53,6 +53,11 @@ fn is_ready(api: &Api, cluster: &Value) -> bool {
     said && pods_ready
 }
 
+/// Whether a cluster may need kubectl before it is ready, as for a cutover.
+pub(super) fn has_bootstrap(api: &Api) -> bool {
+    clusters(api).iter().any(|cluster| cluster["spec"]["bootstrap"].is_object())
+}
+
 /// The current progress of all clusters.
 pub fn current(api: &Api) -> Progress {
     let all = clusters(api);
@@ -76,7 +81,12 @@ fn one_line(cluster: &Value) -> String {
         phase => phase,
     };
     let name = object::name(cluster);
-    format!("{name} [{bar}] {ready_nodes}/{nodes} nodes, {slots}/16384 slots, {phase}")
+    match text(cluster, &["status", "bootstrap", "message"]) {
+        message if !message.is_empty() && phase != "Creating" => {
+            format!("{name} {phase}: {message}")
+        }
+        _ => format!("{name} [{bar}] {ready_nodes}/{nodes} nodes, {slots}/16384 slots, {phase}"),
+    }
 }
 
 /// Instructions for using the running clusters.

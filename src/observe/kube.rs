@@ -125,7 +125,7 @@ fn pod_fact(pod: &Pod) -> Option<PodFact> {
     pod_fact_in(pod, shard_of(pod)?)
 }
 
-fn pod_fact_in(pod: &Pod, shard: u16) -> Option<PodFact> {
+pub(super) fn pod_fact_in(pod: &Pod, shard: u16) -> Option<PodFact> {
     let name = pod.name_any();
     let ordinal = name.rsplit('-').next()?.parse().ok()?;
     let status = pod.status.as_ref();
@@ -271,8 +271,10 @@ pub(super) fn objects(
     facts.extend(own(Kind::Service, caches.services.of(key), cluster));
     facts.extend(own(Kind::NetworkPolicy, caches.network_policies.of(key), cluster));
     facts.extend(own(Kind::PodDisruptionBudget, caches.budgets.of(key), cluster));
-    let arbiters = caches.stateful_sets.get(key, &arbiters_name(&key.name));
-    facts.extend(own(Kind::StatefulSet, arbiters.into_iter().collect(), cluster));
+    let names =
+        crate::resources::agent_names(&key.name).into_iter().chain([arbiters_name(&key.name)]);
+    let sets = names.filter_map(|name| caches.stateful_sets.get(key, &name));
+    facts.extend(own(Kind::StatefulSet, sets.collect(), cluster));
     facts
 }
 

@@ -42,11 +42,11 @@ pub(super) struct Suspect {
 }
 
 impl Suspect {
-    fn new(kind: ObstacleKind, what: &str, name: &str, uid: &str) -> Self {
+    pub(super) fn new(kind: ObstacleKind, what: &str, name: &str, uid: &str) -> Self {
         Self { kind, about: format!("{what} {name}"), uid: uid.to_owned(), reason: None }
     }
 
-    fn of_pod(ctx: &OperatorContext, key: &ClusterKey, pod: &PodFact) -> Option<Self> {
+    pub(super) fn of_pod(ctx: &OperatorContext, key: &ClusterKey, pod: &PodFact) -> Option<Self> {
         if pod.deleting || !pod.container.running_id.is_empty() && !pod.is_held_up {
             return None;
         }

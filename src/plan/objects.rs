@@ -19,7 +19,8 @@ use super::{Context, Plan, arbiters, connection, deletion};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
 use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
-    Kind, Object, foundations, is_of_a_role, is_within, lacks_tls, pod_of_external, stateful_set,
+    Kind, Object, agent_name, foundations, is_of_a_role, is_within, lacks_tls, pod_of_external,
+    stateful_set,
 };
 use crate::validate::{PasswordSource, ValidatedCluster};
 
@@ -71,6 +72,7 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
     let mut desired =
         tls.objects(context.cluster, |spec| foundations(spec, context.cluster_id, &shards));
     desired.extend(arbiters::objects(context));
+    desired.extend(super::backup::objects(context));
     let is_held = waits_for_tls || tls.holds_templates || passwords::holds_templates(context);
     let may_apply = |object: &&Object| match object.kind {
         Kind::ConfigMap => !waits_for_tls,
@@ -171,8 +173,8 @@ fn prune(context: &Context<'_>, desired: &[Object], tls: &Transition, plan: &mut
             desired.iter().any(|object| (object.kind, &object.name) == (fact.kind, &fact.name));
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget | Kind::NetworkPolicy | Kind::PodMonitor => true,
-            // The arbiters'. Those of the shards are not among the objects.
-            Kind::StatefulSet => true,
+            // Those of the shards are not among the objects. A restore outlasts its RedisBackup.
+            Kind::StatefulSet => agent_name(context.cluster).as_ref() != Some(&fact.name),
             Kind::Service if is_of_a_role(&context.cluster.name, &fact.name) => true,
             // cert-manager can be set to delete the Secret with it.
             Kind::Certificate => !tls.holds_templates,

@@ -201,6 +201,8 @@ pub enum Step {
     },
     /// Change the labels and annotations of a pod or a volume claim.
     PatchMetadata(Box<super::MetadataPatch>),
+    /// A step about backups.
+    Backup(Box<super::BackupStep>),
     /// Annotate a pod, so that the kubelet refreshes its mounted files.
     RefreshMounts {
         /// Name of the pod.

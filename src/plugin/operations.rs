@@ -217,7 +217,7 @@ fn fence_edit(
     Ok(Some(json!({"metadata": {"resourceVersion": version, "annotations": annotations}})))
 }
 
-async fn annotate(
+pub(super) async fn annotate(
     session: &Session,
     name: &str,
     key: &str,

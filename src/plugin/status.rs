@@ -122,6 +122,9 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
             let _ = writeln!(text, "{}", paint(&operation.last_error, Tone::Bad, colours));
         }
     }
+    for (label, line) in super::backup::summary(status) {
+        let _ = writeln!(text, "{label}: {line}");
+    }
     text += &conditions(status, verbose, colours);
     if let Some(endpoints) = &status.endpoints {
         let user = &cluster.spec.auth.default_user;

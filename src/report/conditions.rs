@@ -30,6 +30,8 @@ pub(super) struct Facts<'f, 'a> {
     pub(super) formed: bool,
     /// What keeps the cluster from being ready; `None` when nothing does.
     pub(super) difference: Option<String>,
+    /// The stage of the restore or the import, and its condition.
+    pub(super) bootstrap: (crate::api::BootstrapStage, Judgement),
 }
 
 impl<'f, 'a> Facts<'f, 'a> {
@@ -47,22 +49,26 @@ impl<'f, 'a> Facts<'f, 'a> {
         let aside = [WaitingFor::ExternalAddress, WaitingFor::MountedFiles];
         let matters = |waiting: &&Waiting| !aside.contains(&waiting.reason);
         let is_pending = |step: &&Step| match step {
-            Step::RefreshMounts { .. } | Step::ApplyConnection(_) => false,
+            Step::RefreshMounts { .. } | Step::ApplyConnection(_) | Step::Backup(_) => false,
             Step::Apply(object) => object.kind != Kind::Secret,
             _ => true,
         };
         let cluster = &memory.cluster;
         let failure = |(step, why): &(Step, String)| format!("failed to {step}: {why}");
         let is_apply = |(step, _): &&(Step, String)| matches!(step, Step::Apply(_));
+        let is_about_nodes = |(step, _): &&(Step, String)| !matches!(step, Step::Backup(_));
         // A cause says more than the missing pods and slots that follow from it.
         let difference = (observed.obstacles.first().map(ToString::to_string))
             .or_else(|| outcome.failed.iter().find(is_apply).map(failure))
             .or_else(|| disk_fault(topology, |_| true))
             .or_else(|| first_difference(cluster, observed, topology))
             .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
-            .or_else(|| outcome.failed.first().map(failure))
+            .or_else(|| outcome.failed.iter().find(is_about_nodes).map(failure))
             .or_else(|| plan.steps.iter().find(is_pending).map(|step| format!("next: {step}")));
-        Self { cluster, observed, plan, topology, memory, history, formed, difference }
+        let bootstrap = super::bootstrap::advance(cluster, observed, difference.as_ref());
+        let (is_loaded, _, message) = &bootstrap.1;
+        let difference = difference.or_else(|| (!is_loaded).then(|| message.clone()));
+        Self { cluster, observed, plan, topology, memory, history, formed, difference, bootstrap }
     }
 
     /// All conditions, with their transition times.
@@ -70,6 +76,11 @@ impl<'f, 'a> Facts<'f, 'a> {
         let applies = |kind: &&ConditionType| match kind {
             ConditionType::TLSReady => self.cluster.tls.is_some(),
             ConditionType::StorageResizing => self.cluster.storage.is_some(),
+            ConditionType::BackupReady => self.cluster.backups.backup.is_some(),
+            ConditionType::ContinuousArchiving => {
+                self.cluster.backups.backup.iter().any(|one| one.continuous)
+            }
+            ConditionType::Bootstrapped => self.cluster.backups.bootstrap.is_some(),
             _ => true,
         };
         let judge = |kind: &ConditionType| self.until_tls_is_confirmed(self.judge(*kind), standing);
@@ -99,6 +110,9 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::MajorityAtRisk => self.majority_at_risk(),
             ConditionType::Paused => self.paused(),
             ConditionType::Hibernated => self.hibernated(),
+            ConditionType::BackupReady => self.backup_ready(),
+            ConditionType::ContinuousArchiving => self.continuous_archiving(),
+            ConditionType::Bootstrapped => self.bootstrap.1.clone(),
             ConditionType::Fenced => self.fenced(),
             ConditionType::ConfigApplied => self.config_applied(),
             ConditionType::CredentialsApplied => self.credentials_applied(),
@@ -128,7 +142,7 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 
     fn ready(&self) -> Judgement {
-        if let Some(message) = self.name_conflicts() {
+        if let Some(message) = self.name_conflicts().or_else(|| self.bootstrap_blocker()) {
             return (false, "Blocked", message);
         }
         match &self.difference {
@@ -144,6 +158,9 @@ impl<'f, 'a> Facts<'f, 'a> {
     }
 
     fn available(&self) -> Judgement {
+        if self.is_closed() {
+            return no("Bootstrapping", "clients are kept out until the data is loaded");
+        }
         if !self.topology.is_covered() {
             return no("SlotsNotServed", "some slots are not served");
         }
@@ -161,6 +178,7 @@ impl<'f, 'a> Facts<'f, 'a> {
 
     fn progressing(&self) -> Judgement {
         let is_under_way = !self.plan.steps.is_empty()
+            || self.is_closed() && self.bootstrap_blocker().is_none()
             || self.plan.waiting_on.iter().any(|waiting| !NEEDS_A_PERSON.contains(&waiting.reason));
         match self.operation_kind().filter(|_| is_under_way) {
             Some(kind) => (true, kind, self.difference.clone().unwrap_or_default()),
@@ -388,7 +406,7 @@ pub(super) const NEEDS_A_PERSON: &[WaitingFor] = &[
 
 pub(super) type Judgement = (bool, &'static str, String);
 
-fn yes(reason: &'static str, message: &str) -> Judgement {
+pub(super) fn yes(reason: &'static str, message: &str) -> Judgement {
     (true, reason, message.to_owned())
 }
 

@@ -21,7 +21,9 @@ impl Facts<'_, '_> {
     }
 
     pub(super) fn stalled(&self) -> Judgement {
-        if self.difference.is_some() && self.waiting(NEEDS_A_PERSON).is_some() {
+        if self.difference.is_some() && self.waiting(NEEDS_A_PERSON).is_some()
+            || self.bootstrap_blocker().is_some()
+        {
             return (true, "Blocked", self.judge(ConditionType::Ready).message);
         }
         let is_refused =

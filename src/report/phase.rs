@@ -24,7 +24,7 @@ impl Facts<'_, '_> {
             "Paused"
         } else if self.observed.deleting {
             "Deleting"
-        } else if let Some(phase) = self.hibernation_phase() {
+        } else if let Some(phase) = self.hibernation_phase().or(self.bootstrap_phase()) {
             phase
         } else if self.difference.is_none() {
             "Ready"
@@ -35,7 +35,11 @@ impl Facts<'_, '_> {
                 Some("Create") => "Creating",
                 Some("ScaleOut" | "ScaleIn" | "Rebalance") => "Scaling",
                 Some("Update" | "Resize") => "Updating",
-                Some("Repair") if matches!(&*standing.phase, "" | "Creating") => "Creating",
+                Some("Repair")
+                    if matches!(&*standing.phase, "" | "Creating" | "Restoring" | "Importing") =>
+                {
+                    "Creating"
+                }
                 _ if self.lacks_a_copy_for_long(standing) => "Degraded",
                 _ => "Healing",
             }
@@ -82,7 +86,7 @@ impl Facts<'_, '_> {
                 .is_some();
         let is_updating = is_updating
             || self.waiting(&[WaitingFor::TlsTransition, WaitingFor::ModeChange]).is_some();
-        Some(if !self.formed {
+        Some(if !self.formed || self.is_closed() {
             "Create"
         } else if is_failing {
             "Failover"

@@ -109,15 +109,9 @@ fn template(cluster: &ValidatedCluster, cluster_id: ClusterId) -> Value {
     json!({"metadata": {"labels": all, "annotations": annotations}, "spec": pod_spec(cluster)})
 }
 
-fn pod_spec(cluster: &ValidatedCluster) -> Value {
+/// The settings of the data pods that also apply to the other pods of the cluster.
+pub(super) fn without_data(cluster: &ValidatedCluster) -> ValidatedCluster {
     let desired = &cluster.pod_template;
-    let [requests, limits] = cluster.arbiter_resources.clone().unwrap_or_else(|| {
-        let amount = |name: &str, amount: &str| (name.to_owned(), amount.to_owned());
-        // A ResourceQuota may require a CPU limit.
-        let cpu = cluster.limits.contains_key("cpu").then(|| amount("cpu", "250m"));
-        let limits = cpu.into_iter().chain([amount("memory", "128Mi")]).collect();
-        [[amount("cpu", "10m"), amount("memory", "32Mi")].into(), limits]
-    });
     let pod_template = PodTemplate {
         security_context: desired.security_context.clone(),
         container_security_context: desired.container_security_context.clone(),
@@ -126,12 +120,23 @@ fn pod_spec(cluster: &ValidatedCluster) -> Value {
         runtime_class_name: desired.runtime_class_name.clone(),
         ..PodTemplate::default()
     };
-    let mut bare =
-        ValidatedCluster { requests, limits, pod_template, storage: None, ..cluster.clone() };
+    let mut bare = ValidatedCluster { pod_template, storage: None, ..cluster.clone() };
     // Rules about other pods were written for the data pods.
     if let Some(affinity) = &mut bare.scheduling.affinity {
         (affinity.pod_affinity, affinity.pod_anti_affinity) = (None, None);
     }
+    bare
+}
+
+fn pod_spec(cluster: &ValidatedCluster) -> Value {
+    let [requests, limits] = cluster.arbiter_resources.clone().unwrap_or_else(|| {
+        let amount = |name: &str, amount: &str| (name.to_owned(), amount.to_owned());
+        // A ResourceQuota may require a CPU limit.
+        let cpu = cluster.limits.contains_key("cpu").then(|| amount("cpu", "250m"));
+        let limits = cpu.into_iter().chain([amount("memory", "128Mi")]).collect();
+        [[amount("cpu", "10m"), amount("memory", "32Mi")].into(), limits]
+    });
+    let bare = ValidatedCluster { requests, limits, ..without_data(cluster) };
     let mut spec = pod::spec(&bare, None);
     spec["affinity"] = pod::apart(&bare, &as_arbiter(selector_labels(cluster)));
     let unused = ["default-user", "users", "client", "client-tls", "HOLDFAST_PASSWORD_FILE"];

@@ -105,6 +105,13 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         line("read-port", &READ_PORT.to_string());
         line("tls-read-port", &TLS_READ_PORT.to_string());
     }
+    if cluster.backups.backup.is_some() {
+        line(&format!("{}holdfast-log-marks", holdfast_directives::IF_KNOWN), "yes");
+    }
+    // A node that cannot keep clients out must not start.
+    if cluster.backups.stage < crate::api::BootstrapStage::Opening {
+        line("holdfast-bootstrap", "yes");
+    }
     // A shard that is down makes only its own slots unavailable.
     line("cluster-require-full-coverage", "no");
     if cluster.tells_names {

@@ -59,11 +59,7 @@ pub(super) fn network_policy(cluster: &ValidatedCluster) -> Option<Object> {
 /// own policy stays as it is.
 pub(super) fn of_arbiters(cluster: &ValidatedCluster, name: String) -> Option<Object> {
     cluster.clients.as_ref()?;
-    let names = ["holdfast", super::arbiters::APP_NAME];
-    let members = json!({
-        "matchLabels": {LABEL_CLUSTER: cluster.name},
-        "matchExpressions": [{"key": "app.kubernetes.io/name", "operator": "In", "values": names}],
-    });
+    let members = nodes_and(cluster, super::arbiters::APP_NAME);
     let bus = rule(&[&[BUS_PORT], &TUNNEL_PORTS[..]].concat(), &json!([{"podSelector": members}]));
     let manifest = json!({
         "metadata": metadata(cluster, &name, &common_labels(cluster)),
@@ -74,6 +70,29 @@ pub(super) fn of_arbiters(cluster: &ValidatedCluster, name: String) -> Option<Ob
         },
     });
     Some(Object::new(Kind::NetworkPolicy, name, manifest))
+}
+
+/// Protects the backup agent, and lets it reach the nodes whatever `clients` says.
+pub(super) fn of_agent(cluster: &ValidatedCluster, name: String) -> Option<Object> {
+    cluster.clients.as_ref()?;
+    let (members, port) =
+        (nodes_and(cluster, super::agent::APP_NAME), super::agent_client_port(cluster));
+    let ports = [[port, read_port(port)], TUNNEL_PORTS].concat();
+    let ingress = [rule(&ports, &json!([{"podSelector": members}])), control(cluster)];
+    let manifest = json!({
+        "metadata": metadata(cluster, &name, &common_labels(cluster)),
+        "spec": {"podSelector": members, "policyTypes": ["Ingress"], "ingress": ingress},
+    });
+    Some(Object::new(Kind::NetworkPolicy, name, manifest))
+}
+
+/// Selects the data pods, and the cluster's pods of another application name.
+fn nodes_and(cluster: &ValidatedCluster, app_name: &str) -> Value {
+    let names = ["holdfast", app_name];
+    json!({
+        "matchLabels": {LABEL_CLUSTER: cluster.name},
+        "matchExpressions": [{"key": "app.kubernetes.io/name", "operator": "In", "values": names}],
+    })
 }
 
 fn control(cluster: &ValidatedCluster) -> Value {

@@ -26,6 +26,7 @@ pub(super) const KEY: &str = "users.acl";
 const LIST_KEY: &str = "users.acl.passwords";
 
 /// All keys.
+#[cfg(feature = "client")]
 pub(crate) const KEYS: [&str; 2] = [KEY, LIST_KEY];
 
 /// The password list, with the fields that only the operator reads.

@@ -30,7 +30,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-use crate::api::{LABEL_CLUSTER, RedisCluster};
+use crate::api::{LABEL_CLUSTER, RedisBackup, RedisCluster};
 use crate::validate::InvalidSpec;
 use entry::{Cacheable, Entry, version_of};
 
@@ -179,6 +179,8 @@ pub struct Caches {
     pub clusters: Cache<RedisCluster>,
     /// The RedisClusters that cannot be parsed, with the field at fault.
     faults: Mutex<BTreeMap<ClusterKey, InvalidSpec>>,
+    /// RedisBackups, by the cluster that they name.
+    pub backups: Cache<RedisBackup>,
     /// StatefulSets of clusters.
     pub stateful_sets: Cache<StatefulSet>,
     /// Pods of clusters.
@@ -311,6 +313,8 @@ pub fn start(
         watching.objects(tasks, |s| &s.budgets),
         watching.objects(tasks, |s| &s.volumes),
     ];
+    // Nothing waits for this list, because its CRD may not be installed.
+    drop(watching.objects(tasks, |s| &s.backups));
     let welcome = vec![watching.objects(tasks, |s| &s.network_policies)];
     FirstLists { namespace: namespace.map(str::to_owned), needed, welcome }
 }
@@ -345,7 +349,7 @@ impl Watching<'_> {
         self.objects_then(tasks, cache, |_, _, _| ())
     }
 
-    /// Watches a kind whose objects carry the cluster's name in a label.
+    /// Watches a kind whose objects name their cluster.
     fn objects_then<K>(
         &self,
         tasks: &mut tokio::task::JoinSet<()>,
@@ -358,7 +362,8 @@ impl Watching<'_> {
     {
         let (complete, is_complete) = watch::channel(false);
         let (caches, wake) = (Arc::clone(self.caches), self.wake.clone());
-        let config = watch_config().labels(LABEL_CLUSTER);
+        let config =
+            if K::IS_LABELLED { watch_config().labels(LABEL_CLUSTER) } else { watch_config() };
         let api = self.api::<K>();
         let namespace = self.namespace.map(str::to_owned);
         tasks.spawn(async move {
@@ -462,8 +467,8 @@ fn readable(event: Event<DynamicObject>, caches: &Caches) -> Option<Event<RedisC
     })
 }
 
-fn by_label<K: ResourceExt>(object: &K) -> Option<ClusterKey> {
-    let name = object.labels().get(LABEL_CLUSTER)?.clone();
+fn by_label<K: Cacheable>(object: &K) -> Option<ClusterKey> {
+    let name = object.cluster_name()?.clone();
     Some(ClusterKey { namespace: object.namespace()?, name })
 }
 

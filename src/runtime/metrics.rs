@@ -74,6 +74,12 @@ pub struct Metrics {
     pub conditions: Family<ConditionLabels, Gauge>,
     /// Seconds since the Unix epoch when the certificate of each cluster with TLS expires.
     pub certificate_expiry: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
+    /// Start of a cluster's newest complete backup in Unix seconds, or 0.
+    pub last_backup: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
+    /// Time of a cluster's last scheduled backup, in Unix seconds.
+    pub scheduled_backup: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
+    /// Age of the newest time to which a cluster can be restored.
+    pub archive_lag: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
     /// Seconds since the Unix epoch of the last successful reconcile.
     pub last_success: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
 }
@@ -94,6 +100,9 @@ impl Default for Metrics {
             oom_kills: Family::default(),
             conditions: Family::default(),
             certificate_expiry: Family::default(),
+            last_backup: Family::default(),
+            scheduled_backup: Family::default(),
+            archive_lag: Family::default(),
             last_success: Family::default(),
         };
         metrics.register();
@@ -166,7 +175,26 @@ impl Metrics {
             "Time of a cluster's last successful reconcile, in Unix seconds",
             self.last_success.clone(),
         );
+        self.register_backups(r);
         self.registry = Mutex::new(registry);
+    }
+
+    fn register_backups(&self, registry: &mut Registry) {
+        registry.register(
+            "last_backup_timestamp_seconds",
+            "Start of a cluster's newest complete backup in Unix seconds, or 0",
+            self.last_backup.clone(),
+        );
+        registry.register(
+            "scheduled_backup_timestamp_seconds",
+            "Time of a cluster's last scheduled backup, in Unix seconds",
+            self.scheduled_backup.clone(),
+        );
+        registry.register(
+            "archive_lag_seconds",
+            "Age of the newest time to which a cluster can be restored",
+            self.archive_lag.clone(),
+        );
     }
 
     /// Removes the clusters' state metrics, because this process no longer reconciles them.
@@ -176,6 +204,9 @@ impl Metrics {
         self.data_losses.clear();
         self.oom_kills.clear();
         self.certificate_expiry.clear();
+        self.last_backup.clear();
+        self.scheduled_backup.clear();
+        self.archive_lag.clear();
         self.last_success.clear();
         self.conditions.clear();
     }
@@ -190,6 +221,9 @@ impl Metrics {
         self.data_losses.remove(cluster);
         self.oom_kills.remove(cluster);
         self.certificate_expiry.remove(cluster);
+        self.last_backup.remove(cluster);
+        self.scheduled_backup.remove(cluster);
+        self.archive_lag.remove(cluster);
         self.last_success.remove(cluster);
         for condition in ConditionType::ALL {
             self.conditions.remove(&ConditionLabels {

@@ -248,6 +248,289 @@ spec:
                     minimum: 0.0
                     type: integer
                 type: object
+              backup:
+                description: Backups and continuous archiving. Applied without a restart. Off by default.
+                properties:
+                  continuous:
+                    default: false
+                    description: Archives every write, for point-in-time restore. Defaults to false.
+                    type: boolean
+                  destination:
+                    description: Where backups are stored. Each cluster has its own directory there, so it can be shared.
+                    properties:
+                      claimName:
+                        description: A PersistentVolumeClaim in the cluster's namespace.
+                        type: string
+                      credentialsSecret:
+                        description: |-
+                          A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
+                          `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                        type: string
+                      endpoint:
+                        description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
+                        type: string
+                      region:
+                        description: The S3 region. Defaults to `us-east-1`.
+                        type: string
+                      url:
+                        description: |-
+                          `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. With `holdfast local`, also
+                          `file:///DIRECTORY`. Set either this or `claimName`.
+                        type: string
+                    type: object
+                  pod:
+                    description: Settings of the pod `NAME-backup-0`.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations in addition to those of `podTemplate`.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels in addition to those of `podTemplate`.
+                        type: object
+                      resources:
+                        description: CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              not:
+                                maxLength: 0
+                                maximum: 0.0
+                                minLength: 1
+                                minimum: 1.0
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Resource limits, for example `memory: 4Gi`.'
+                            maxProperties: 16
+                            type: object
+                          requests:
+                            additionalProperties:
+                              not:
+                                maxLength: 0
+                                maximum: 0.0
+                                minLength: 1
+                                minimum: 1.0
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                            maxProperties: 16
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: A ServiceAccount with a workload identity. Defaults to that of the nodes.
+                        type: string
+                    type: object
+                  retention:
+                    description: |-
+                      How long backups and the archive are kept, in hours, days or weeks: `12h`, `30d` or `4w`.
+                      The newest backup is always kept. By default, nothing expires.
+                    type: string
+                  schedule:
+                    description: |-
+                      When to create a RedisBackup, as a cron expression in UTC: `0 3 * * *` or `@daily`. The
+                      first one is created at once. By default, backups are taken only on demand.
+                    type: string
+                required:
+                - destination
+                type: object
+              bootstrap:
+                description: |-
+                  Fills a new cluster from a backup or another server. Clients are kept out until that is
+                  complete. It cannot be added later. Remove it afterwards.
+                properties:
+                  import:
+                    description: Copies a live Redis or Valkey, or RDB files.
+                    properties:
+                      address:
+                        description: |-
+                          The `HOST:PORT` of a primary, of any cluster node, or of a Sentinel. The import follows the
+                          source until `kubectl holdfast cutover`. Set either this or `files`.
+                        type: string
+                      files:
+                        description: RDB files. The cluster opens once they are loaded.
+                        properties:
+                          paths:
+                            description: The paths within the store, one for each primary.
+                            items:
+                              type: string
+                            maxItems: 500
+                            minItems: 1
+                            type: array
+                          source:
+                            description: The store.
+                            properties:
+                              claimName:
+                                description: A PersistentVolumeClaim in the cluster's namespace.
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
+                                  `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                                type: string
+                              endpoint:
+                                description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
+                                type: string
+                              region:
+                                description: The S3 region. Defaults to `us-east-1`.
+                                type: string
+                              url:
+                                description: |-
+                                  `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. With `holdfast local`, also
+                                  `file:///DIRECTORY`. Set either this or `claimName`.
+                                type: string
+                            type: object
+                        required:
+                        - paths
+                        - source
+                        type: object
+                      passwordSecretRef:
+                        description: The user's password. By default none is sent.
+                        properties:
+                          key:
+                            default: password
+                            description: Key in the Secret. Defaults to `password`.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      scanOnly:
+                        default: false
+                        description: Uses SCAN and DUMP even if the source allows PSYNC. Defaults to false.
+                        type: boolean
+                      sentinel:
+                        description: Required if `address` is a Sentinel.
+                        properties:
+                          name:
+                            description: The name under which Sentinel monitors the primary, such as `mymaster`.
+                            type: string
+                          passwordSecretRef:
+                            description: Sentinel's own password. By default none is sent.
+                            properties:
+                              key:
+                                default: password
+                                description: Key in the Secret. Defaults to `password`.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                            required:
+                            - name
+                            type: object
+                        required:
+                        - name
+                        type: object
+                      tls:
+                        description: Connects with TLS. `{}` trusts the public CAs.
+                        properties:
+                          secretName:
+                            description: A Secret with `ca.crt`, or a client certificate in `tls.crt` and `tls.key`, or both.
+                            type: string
+                          serverName:
+                            description: |-
+                              The name that the servers' certificates must have. Defaults to the host in `address`, or to
+                              the host name that a server is announced with.
+                            type: string
+                        type: object
+                      username:
+                        description: The ACL user. Defaults to `default`.
+                        type: string
+                    type: object
+                  pod:
+                    description: Settings of the pod `NAME-bootstrap-0`.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations in addition to those of `podTemplate`.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels in addition to those of `podTemplate`.
+                        type: object
+                      resources:
+                        description: CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              not:
+                                maxLength: 0
+                                maximum: 0.0
+                                minLength: 1
+                                minimum: 1.0
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Resource limits, for example `memory: 4Gi`.'
+                            maxProperties: 16
+                            type: object
+                          requests:
+                            additionalProperties:
+                              not:
+                                maxLength: 0
+                                maximum: 0.0
+                                minLength: 1
+                                minimum: 1.0
+                              x-kubernetes-preserve-unknown-fields: true
+                            description: 'Resource requests, for example `cpu: 0.5` and `memory: 4Gi`.'
+                            maxProperties: 16
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: A ServiceAccount with a workload identity. Defaults to that of the nodes.
+                        type: string
+                    type: object
+                  recovery:
+                    description: Restores a backup or a point in time, into any number of shards.
+                    properties:
+                      backup:
+                        description: The name of a backup in `source`, or without `source` of a RedisBackup in this namespace.
+                        type: string
+                      cluster:
+                        description: 'The original cluster, if `source` has several: `NAME`, `NAME.NAMESPACE` or its directory.'
+                        type: string
+                      source:
+                        description: The `backup.destination` of the original cluster.
+                        properties:
+                          claimName:
+                            description: A PersistentVolumeClaim in the cluster's namespace.
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
+                              `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                            type: string
+                          endpoint:
+                            description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
+                            type: string
+                          region:
+                            description: The S3 region. Defaults to `us-east-1`.
+                            type: string
+                          url:
+                            description: |-
+                              `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. With `holdfast local`, also
+                              `file:///DIRECTORY`. Set either this or `claimName`.
+                            type: string
+                        type: object
+                      targetTime:
+                        description: |-
+                          Restores every write before this second, given in RFC 3339. Without this and `backup`, the
+                          newest state is restored.
+                        type: string
+                    type: object
+                type: object
               config:
                 description: |-
                   Node directives by their redis.conf names, for example `maxmemory-policy: allkeys-lru`. Most
@@ -640,6 +923,11 @@ spec:
                     enum:
                     - none (set spec.arbiters instead)
                     x-kubernetes-preserve-unknown-fields: true
+                  holdfast-bootstrap:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.bootstrap instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-cluster-id:
                     description: Not allowed.
                     enum:
@@ -649,6 +937,11 @@ spec:
                     description: Not allowed.
                     enum:
                     - none (safe failovers rely on it; see spec.failover)
+                    x-kubernetes-preserve-unknown-fields: true
+                  holdfast-log-marks:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.backup instead)
                     x-kubernetes-preserve-unknown-fields: true
                   holdfast-lua-memory-limit:
                     description: Memory that Lua may use for scripts, and again for functions.
@@ -4965,6 +5258,9 @@ spec:
             - fieldPath: .shards
               message: spec.mode Standalone requires spec.shards to be 1; for more shards, set spec.mode to Cluster
               rule: '!has(self.mode) || self.mode != ''Standalone'' || self.shards == 1'
+            - fieldPath: .bootstrap
+              message: bootstrap cannot be added to an existing cluster; create a new RedisCluster
+              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
           status:
             default:
               observedGeneration: -1
@@ -4986,6 +5282,40 @@ spec:
                     description: When the pause ends, in RFC 3339 format. Absent while the cause lasts.
                     type: string
                 type: object
+              backup:
+                description: The backups and the times that can be restored. Absent without `spec.backup`.
+                properties:
+                  archiveLagSeconds:
+                    description: The age of the newest second that can be restored. Absent unless `continuous` is set.
+                    format: int64
+                    type: integer
+                  directory:
+                    default: ''
+                    description: The cluster's directory in the store.
+                    type: string
+                  lastBackupTime:
+                    description: When the newest complete backup began.
+                    type: string
+                  lastScheduleTime:
+                    description: The last time of `schedule` for which a RedisBackup was created.
+                    type: string
+                  windows:
+                    default: []
+                    description: The newest 16 periods in which every second can be restored, oldest first.
+                    items:
+                      description: A period that can be restored.
+                      properties:
+                        from:
+                          default: ''
+                          description: The first valid `targetTime`.
+                          type: string
+                        to:
+                          default: ''
+                          description: The last valid `targetTime`.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               binding:
                 description: |-
                   The Secret with the connection details, in the Service Binding layout. Absent if a Secret
@@ -4994,6 +5324,60 @@ spec:
                   name:
                     default: ''
                     description: Name of the Secret.
+                    type: string
+                type: object
+              bootstrap:
+                description: The restore or the import. Absent without `spec.bootstrap`.
+                properties:
+                  cutover:
+                    description: The last cutover that was refused.
+                    properties:
+                      message:
+                        default: ''
+                        description: A summary, or the error.
+                        type: string
+                      request:
+                        default: ''
+                        description: The annotation's value.
+                        type: string
+                      succeeded:
+                        default: false
+                        description: Whether it has succeeded.
+                        type: boolean
+                    type: object
+                  lag:
+                    description: How far an import is behind its source, in bytes or keys. Present after the first copy.
+                    type: string
+                  message:
+                    default: ''
+                    description: The current step, the last error, or a summary of the result.
+                    type: string
+                  progress:
+                    description: Present while the data is copied.
+                    properties:
+                      bytesPerSecond:
+                        default: 0
+                        description: The mean rate of uncompressed data.
+                        format: int64
+                        type: integer
+                      etaSeconds:
+                        description: The estimated time remaining.
+                        format: int64
+                        type: integer
+                      percent:
+                        default: 0
+                        description: An estimate from 0 to 99.
+                        format: int32
+                        type: integer
+                    type: object
+                  stage:
+                    default: Pending
+                    description: '`Pending`, `Loading`, `Opening` or `Completed`.'
+                    enum:
+                    - Pending
+                    - Loading
+                    - Opening
+                    - Completed
                     type: string
                 type: object
               certificate:
@@ -5306,8 +5690,8 @@ spec:
                 default: ''
                 description: |-
                   Summary of the cluster's state: Creating, Ready, Scaling, Updating, Healing, Degraded,
-                  Blocked, Paused, Hibernating, Hibernated, Waking, Deleting or Invalid. Scripts should use
-                  `conditions`.
+                  Blocked, Paused, Hibernating, Hibernated, Waking, Restoring, Importing, Deleting or Invalid.
+                  Scripts should use `conditions`.
                 type: string
               readyNodes:
                 default: 0
@@ -5514,6 +5898,9 @@ spec:
         - fieldPath: .spec.storage
           message: storage cannot be removed once every pod has a volume; to stop writing keys to it, set persistence.mode to none
           rule: has(self.spec.storage) || !has(oldSelf.spec.storage) || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.adding) && oldSelf.status.storage.adding)
+        - fieldPath: .spec.bootstrap
+          message: bootstrap cannot be removed while the data is incomplete; correct it, or delete the cluster
+          rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || oldSelf.status.bootstrap.stage != 'Loading'
     served: true
     storage: true
     subresources:

@@ -59,8 +59,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   resources: [redisclusters]
   verbs: [list, watch, patch]
 - apiGroups: [holdfast.dev]
-  resources: [redisclusters/status]
+  resources: [redisclusters/status, redisbackups/status]
   verbs: [patch]
+- apiGroups: [holdfast.dev]
+  resources: [redisbackups]
+  verbs: [list, watch, create, patch, delete]
 # Required to set blockOwnerDeletion when OwnerReferencesPermissionEnforcement is enabled.
 - apiGroups: [holdfast.dev]
   resources: [redisclusters/finalizers]

@@ -1,7 +1,10 @@
 {{- if .Values.crds.install }}
 {{- /* This is a template because Helm never upgrades files in crds/. */}}
-{{- $crd := .Files.Get "files/redisclusters.yaml" | fromYaml }}
+{{- range list "redisclusters" "redisbackups" }}
+{{- $crd := $.Files.Get (printf "files/%s.yaml" .) | fromYaml }}
 {{- $_ := set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
-{{- $_ := set $crd.metadata "labels" (include "holdfast.labels" . | fromYaml) }}
+{{- $_ := set $crd.metadata "labels" (include "holdfast.labels" $ | fromYaml) }}
+---
 {{ toYaml $crd }}
+{{- end }}
 {{- end }}

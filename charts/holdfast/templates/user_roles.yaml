@@ -13,7 +13,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [holdfast.dev]
-    resources: [redisclusters, redisclusters/status, redisclusters/scale]
+    resources: [redisclusters, redisclusters/status, redisclusters/scale, redisbackups]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -26,7 +26,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [holdfast.dev]
-    resources: [redisclusters]
+    resources: [redisclusters, redisbackups]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [holdfast.dev]
     resources: [redisclusters/scale]
@@ -42,6 +42,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [holdfast.dev]
-    resources: [redisclusters/status, redisclusters/finalizers]
+    resources: [redisclusters/status, redisclusters/finalizers, redisbackups/status]
     verbs: [update, patch]
 {{- end }}

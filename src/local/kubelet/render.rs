@@ -68,6 +68,10 @@ pub(super) fn command(
     let first = program.next().cloned().unwrap_or_default();
     let mut arguments: Vec<String> =
         program.map(|part| part.to_string_lossy().into_owned()).collect();
+    if container["command"][0] == crate::resources::AGENT_PROGRAM {
+        arguments.pop();
+        arguments.push("backup".to_owned());
+    }
     for argument in items(container, &["args"]).iter().filter_map(Value::as_str) {
         arguments.push(remount(&expand(argument, &environment), &mounts));
     }

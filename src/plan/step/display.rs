@@ -34,6 +34,7 @@ impl fmt::Display for Step {
             Self::RefreshMounts { pod, .. } => write!(f, "refresh the files of pod {pod}"),
             Self::ForceDeletePod { name, why, .. } => write!(f, "force-delete pod {name}: {why}"),
             Self::LabelRole { pod, role, .. } => write!(f, "label pod {pod} as {role}"),
+            Self::Backup(step) => step.fmt(f),
             Self::PatchMetadata(patch) => patch.fmt(f),
             Self::DeleteStatefulSet { name, .. } => write!(f, "delete StatefulSet {name}"),
             Self::OrphanPods { name, .. } => write!(f, "recreate StatefulSet {name}"),

@@ -32,6 +32,14 @@ pub trait Cacheable: ResourceExt + Serialize + DeserializeOwned {
     /// True for a kind whose `metadata.managedFields` are read.
     const KEEPS_MANAGERS: bool = false;
 
+    /// False for a kind that users create, and which therefore lacks the cluster's label.
+    const IS_LABELLED: bool = true;
+
+    /// The name of the cluster that it belongs to.
+    fn cluster_name(&self) -> Option<&String> {
+        self.labels().get(crate::api::LABEL_CLUSTER)
+    }
+
     /// Drops the fields that the operator never reads.
     fn strip_unused(&mut self) {}
 }
@@ -89,6 +97,15 @@ pub(crate) fn version_of(object: &impl ResourceExt) -> Option<u64> {
 
 impl Cacheable for RedisCluster {
     const IS_PACKED: bool = false;
+}
+
+impl Cacheable for crate::api::RedisBackup {
+    const IS_PACKED: bool = false;
+    const IS_LABELLED: bool = false;
+
+    fn cluster_name(&self) -> Option<&String> {
+        Some(&self.spec.cluster)
+    }
 }
 
 impl Cacheable for Service {}

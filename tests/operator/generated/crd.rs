@@ -8,6 +8,9 @@ use crate::files::{assert_fresh, path};
 #[test]
 fn the_definition_in_the_repository_is_the_one_that_the_types_make() {
     assert_fresh("crds/redisclusters.yaml", &crd_yaml().unwrap());
+    for file in ["crds/redisbackups.yaml", "charts/holdfast/files/redisbackups.yaml"] {
+        assert_fresh(file, &holdfast::api::backup_crd_yaml().unwrap());
+    }
 }
 
 /// Client-side `kubectl apply` copies the CRD into an annotation of at most 256 KiB.

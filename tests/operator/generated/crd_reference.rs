@@ -40,7 +40,12 @@ const KUBERNETES_TYPES: &[(&str, &str)] = &[
 ];
 
 /// The annotations that the operator reads from a RedisCluster.
-const ANNOTATIONS: [(&str, &str); 9] = [
+const ANNOTATIONS: [(&str, &str); 10] = [
+    (
+        api::ANNOTATION_CUTOVER,
+        "Any text. Each change makes an import try its cutover once. The words `full` and \
+         `pause=SECONDS` in it are options.",
+    ),
     (api::ANNOTATION_RESTART, "Any text. Each change triggers a rolling restart."),
     (
         api::ANNOTATION_APPROVED,
@@ -213,4 +218,16 @@ fn the_crd_reference_is_fresh() {
     let annotations = ANNOTATIONS.map(|(name, effect)| [format!("`{name}`"), effect.to_owned()]);
     text += &table(["Annotation", "Value and effect"], annotations);
     assert_fresh("docs/reference/crd.md", &(text + &part("status")));
+}
+
+#[test]
+fn the_backup_reference_is_fresh() {
+    let crd = serde_json::to_value(api::backup_crd()).unwrap();
+    let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
+    let parts =
+        ["spec", "status"].map(|name| section(name, &root[name]["description"], &root[name]));
+    let introduction = "A `RedisBackup` is one [backup](../backup.md) of a cluster. Each change of its \
+                        annotation\n`holdfast.dev/verify` verifies it.";
+    let text = page("RedisBackup API", "src/api", introduction) + &parts.concat();
+    assert_fresh("docs/reference/redisbackup.md", &text);
 }

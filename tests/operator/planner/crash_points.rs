@@ -13,6 +13,7 @@
 //!
 //! `cargo test` runs a sample. `tests/operator/exhaustive` runs every case and prints the counts.
 
+mod backups;
 mod healing;
 mod operator;
 mod scenarios;

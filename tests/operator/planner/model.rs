@@ -5,6 +5,7 @@
 //! checks invariants. `observe.rs` makes an observation. Every slot that was ever written holds one
 //! key, so the data is the set of slots that still have their key.
 
+mod agent;
 mod arbiters;
 mod claims;
 mod effects;
@@ -118,6 +119,7 @@ pub(crate) struct World {
     pub(crate) lacks_certificate: bool,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) arbiters: arbiters::Arbiters,
+    pub(crate) agent: agent::Agent,
     /// Keys in databases other than 0.
     pub(crate) other_keys: u64,
     pub(crate) machines_gone: BTreeSet<String>,
@@ -174,6 +176,7 @@ impl World {
             lacks_certificate: false,
             nodes: BTreeMap::new(),
             arbiters: arbiters::Arbiters::default(),
+            agent: agent::Agent::default(),
             other_keys: 0,
             machines_gone: BTreeSet::new(),
             memory: Memory::default(),
@@ -209,6 +212,8 @@ impl World {
             // What the planner's object reads back.
             "status": {
                 "nodeImage": self.carried.node_image.as_deref().unwrap_or_default(),
+                "backup": self.agent.status.backup,
+                "bootstrap": self.agent.status.bootstrap,
                 "restart": self.carried.restart,
                 "templateVersion": self.carried.template_version.unwrap_or_default(),
             },
@@ -257,6 +262,7 @@ impl World {
         self.tls_tick();
         self.mode_tick();
         self.arbiters_tick();
+        self.agent_tick();
         self.nodes_tick();
     }
 

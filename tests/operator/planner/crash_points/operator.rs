@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use holdfast::api::{Carried, RedisClusterStatus};
+use holdfast::api::{BootstrapStage, Carried, RedisClusterStatus};
 use holdfast::facts::{NodeView, Observed};
 use holdfast::plan::{Step, plan};
 use holdfast::report::{Outcome, report};
+use holdfast::resources::agent_name;
 
 use super::scenarios::Scenario;
 use crate::model::World;
@@ -186,7 +187,9 @@ impl Operator {
         {
             return false;
         }
-        !is_stale && plan.steps.is_empty() && plan.waiting_on.is_empty()
+        let has_agent = agent_name(&cluster).is_none() || observed.backups.agent.is_some();
+        let is_loaded = has_agent && cluster.backups.stage == BootstrapStage::Completed;
+        is_loaded && !is_stale && plan.steps.is_empty() && plan.waiting_on.is_empty()
     }
 
     /// Carries out one effect, and injects the fault scheduled for it.
@@ -243,6 +246,7 @@ impl Operator {
             }
             Effect::Status(status) => {
                 self.status = (**status).clone();
+                self.world.agent.status = self.status.clone();
                 self.world.carried = Carried::from_status(Some(status));
             }
         }
@@ -275,6 +279,9 @@ impl Operator {
         for (name, pod) in &world.arbiters.pods {
             let votes = world.arbiters.voters.oldest().has_arbiter(pod.id);
             let _ = writeln!(text, "{name} {} {votes}", pod.revision);
+        }
+        for (name, backup) in &world.agent.objects {
+            let _ = writeln!(text, "{name} {:?} of {}", backup.phase(), world.agent.store.len());
         }
         for name in world.volumes.keys() {
             let (size, class) = (&world.volume_sizes[name], &world.claims.classes[name]);

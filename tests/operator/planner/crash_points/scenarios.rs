@@ -7,7 +7,7 @@ use super::operator::Operator;
 use crate::model::World;
 
 /// A change to the world, and the number of the reconcile that it precedes.
-type Happening = (usize, fn(&mut World));
+pub(super) type Happening = (usize, fn(&mut World));
 
 /// One operation, from a converged cluster to a converged cluster.
 pub(super) struct Scenario {
@@ -91,6 +91,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: nothing,
         then: &[(0, |world| world.spec = json!({"shards": 2}))],
     },
+    Scenario { name: "restore, and take backups", before: nothing, then: super::backups::STORY },
     Scenario {
         name: "create, and edit meanwhile",
         before: nothing,

@@ -50,7 +50,7 @@ impl World {
                 annotations.retain(|_, value| !value.is_null());
             }
             Step::DeleteObject { kind, name, .. } => {
-                if *kind == Kind::StatefulSet {
+                if *kind == Kind::StatefulSet && name == ARBITERS {
                     self.delete_arbiters(None, false);
                 }
                 self.objects.remove(&(*kind, name.clone()));
@@ -59,6 +59,7 @@ impl World {
                 let pod = self.pods.get_mut(pod).ok_or("no such pod")?;
                 (*role).clone_into(&mut pod.role_label);
             }
+            Step::Backup(step) => self.carry_out_backup(step)?,
             Step::PatchMetadata(patch) => self.patch_metadata(patch),
             Step::RefreshMounts { uid, attempt, .. } => self.refresh_mounts(uid, attempt),
             Step::DeletePod { name, uid, .. } => self.delete_pod(name, uid)?,
@@ -156,7 +157,7 @@ impl World {
     }
 
     fn apply(&mut self, object: &Object) {
-        if object.kind != Kind::StatefulSet || object.name == ARBITERS {
+        if object.kind != Kind::StatefulSet || !object.name.ends_with(char::is_numeric) {
             let mut live = object.manifest.clone();
             live["metadata"]["resourceVersion"] = json!(object.hash);
             if live["spec"]["type"] == "NodePort" {

@@ -64,6 +64,7 @@ impl World {
             is_openshift: self.is_openshift,
             stateful_sets: self.set_facts(),
             pods: names.iter().map(|name| self.pod_fact(name)).collect(),
+            backups: self.backup_facts(),
             arbiters: self.arbiter_facts(),
             arbiter_obstacle: self.arbiter_obstacle(),
             departed: departed.cloned().collect(),

@@ -1,0 +1,122 @@
+//! Advances and reports the stage of a restore or an import (ADR 47).
+//!
+//! ```text
+//!   Pending ── converged and empty ──> Loading ── the agent is done ──> Opening ──> Completed
+//! ```
+//!
+//! The planner acts on a stage only after this report has been stored.
+
+use super::backup::{LASTING, failed};
+use super::conditions::{Facts, Judgement, no, yes};
+use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
+use crate::facts::Observed;
+use crate::validate::ValidatedCluster;
+
+const DATA_PRESENT: &str = "the nodes already have data, which is never overwritten; remove \
+    spec.bootstrap to serve it, or delete the cluster and its volume claims and create it again";
+
+/// The next stage and the `Bootstrapped` condition. `difference` is why the nodes are not ready.
+pub(super) fn advance(
+    cluster: &ValidatedCluster,
+    observed: &Observed,
+    difference: Option<&String>,
+) -> (BootstrapStage, Judgement) {
+    use BootstrapStage::{Completed, Loading, Opening, Pending};
+    let (stage, facts) = (cluster.backups.stage, &observed.backups);
+    let has_keys =
+        || observed.pods.iter().filter_map(|pod| pod.view.state()).any(|node| node.keys > 0);
+    let done = || (Completed, yes("Completed", "the data is loaded, and clients are admitted"));
+    let opening = || (Opening, no("Opening", "the data is loaded; admitting clients"));
+    let judgement = match (stage, facts.state()) {
+        (Completed, _) => return done(),
+        (Opening, Some(state)) if state.is_open => return done(),
+        (Opening, Some(state)) => state.failures.values().next().map_or(opening().1, failed),
+        (Pending, _) if has_keys() => no("DataPresent", DATA_PRESENT),
+        (_, None) => missing_origin(cluster, observed).unwrap_or((
+            false,
+            "AgentUnavailable",
+            facts.silence(),
+        )),
+        (Pending, Some(_)) => match difference {
+            Some(difference) => (false, "Starting", difference.clone()),
+            None => return (Loading, no("Loading", "starting")),
+        },
+        (Loading, Some(state)) => match &state.load.failure {
+            Some(failure) => failed(failure),
+            None if state.load.is_finished => return opening(),
+            None if state.lag.is_some() => {
+                let name = &cluster.name;
+                (
+                    false,
+                    "Following",
+                    format!("following the source; finish with kubectl holdfast cutover {name}"),
+                )
+            }
+            None if state.load.step.is_empty() => no("Loading", "checking the source"),
+            None => (false, "Loading", state.load.step.clone()),
+        },
+    };
+    (stage, judgement)
+}
+
+fn missing_origin(cluster: &ValidatedCluster, observed: &Observed) -> Option<Judgement> {
+    let recovery = cluster.backups.bootstrap.as_ref()?.recovery.as_ref()?;
+    let name = recovery.backup.as_ref().filter(|_| recovery.source.is_none())?;
+    let why = match observed.backups.origin.as_ref().map(|backup| backup.phase()) {
+        Some(BackupPhase::Completed) => return None,
+        Some(phase) => format!("is {phase:?}, not Completed"),
+        None => "is not in this namespace; correct the name, or set source".to_owned(),
+    };
+    Some((
+        false,
+        "BackupNotFound",
+        format!("spec.bootstrap.recovery.backup: RedisBackup {name} {why}"),
+    ))
+}
+
+impl Facts<'_, '_> {
+    pub(super) fn is_closed(&self) -> bool {
+        self.bootstrap.0 != BootstrapStage::Completed
+    }
+
+    /// The message of a failure that needs the user.
+    pub(super) fn bootstrap_blocker(&self) -> Option<String> {
+        let (_, reason, message) = &self.bootstrap.1;
+        (LASTING.contains(reason) || *reason == "DataPresent").then(|| message.clone())
+    }
+
+    pub(super) fn bootstrap_phase(&self) -> Option<&'static str> {
+        match self.bootstrap.0 {
+            _ if self.bootstrap_blocker().is_some() => Some("Blocked"),
+            BootstrapStage::Pending | BootstrapStage::Completed => None,
+            _ if self.cluster.backups.bootstrap.as_ref()?.import.is_some() => Some("Importing"),
+            _ => Some("Restoring"),
+        }
+    }
+
+    pub(super) fn bootstrap_status(
+        &self,
+        standing: Option<&BootstrapStatus>,
+    ) -> Option<BootstrapStatus> {
+        self.cluster.backups.bootstrap.as_ref()?;
+        let (stage, (_, reason, message)) = self.bootstrap.clone();
+        let mut status = BootstrapStatus { stage, message, ..BootstrapStatus::default() };
+        match (standing, self.observed.backups.state()) {
+            (Some(old), _) if old.stage >= BootstrapStage::Opening => {
+                status.message.clone_from(&old.message)
+            }
+            (_, Some(state)) if state.load.is_finished => {
+                status.message.clone_from(&state.load.step)
+            }
+            (_, Some(state)) => {
+                status.progress = TransferProgress::of(&state.load).filter(|_| reason == "Loading");
+                status.lag.clone_from(&state.lag);
+                let refused =
+                    |(request, message)| RequestResult { request, succeeded: false, message };
+                status.cutover = state.refused_cutover.clone().map(refused);
+            }
+            _ => {}
+        }
+        Some(status)
+    }
+}

@@ -1,0 +1,185 @@
+//! Checks `spec.backup` and `spec.bootstrap`.
+
+use chrono::DateTime;
+use croner::Cron;
+use holdfast_wire::backup_agent::Cutover;
+
+use super::{Faults, annotation, resources};
+use crate::api::{
+    ANNOTATION_CUTOVER, AgentPod, Backup, Bootstrap, BootstrapStage, Import, RebalancePolicy,
+    Recovery, RedisCluster, StoreLocation, ms_of,
+};
+
+/// Both sections, with what the status has recorded about them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BackupSettings {
+    /// `spec.backup`.
+    pub backup: Option<Backup>,
+    /// `spec.bootstrap`.
+    pub bootstrap: Option<Bootstrap>,
+    /// The recorded stage of the bootstrap. `Completed` if there is none.
+    pub stage: BootstrapStage,
+    /// The requested cutover.
+    pub cutover: Option<Cutover>,
+    /// The last time of the schedule that has its RedisBackup.
+    pub scheduled_ms: Option<i64>,
+}
+
+impl BackupSettings {
+    pub(crate) fn retention_ms(&self) -> Option<i64> {
+        let text = self.backup.as_ref()?.retention.as_ref()?;
+        [('h', 1), ('d', 24), ('w', 168)].into_iter().find_map(|(unit, hours)| {
+            let count: std::num::NonZeroU16 = text.trim().strip_suffix(unit)?.parse().ok()?;
+            Some(i64::from(count.get()) * hours * 3_600_000)
+        })
+    }
+
+    /// The last time of the schedule up to `now_ms`.
+    pub(crate) fn due_ms(&self, now_ms: i64) -> Option<i64> {
+        let text = self.backup.as_ref()?.schedule.as_ref()?;
+        let cron: Cron = text.parse().ok().filter(|_| text.split_whitespace().count() <= 5)?;
+        let due = cron.find_previous_occurrence(&DateTime::from_timestamp(now_ms / 1000, 0)?, true);
+        Some(due.ok()?.timestamp_millis())
+    }
+}
+
+pub(crate) fn stage(object: &RedisCluster) -> BootstrapStage {
+    let recorded = object.status.as_ref().and_then(|status| status.bootstrap.as_ref());
+    match object.spec.bootstrap {
+        Some(_) => recorded.map(|recorded| recorded.stage).unwrap_or_default(),
+        None => BootstrapStage::Completed,
+    }
+}
+
+/// A slot migration restarts a load, so the loaded data must not cause one.
+pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
+    match object.spec.rebalance.policy {
+        RebalancePolicy::Memory if stage(object) != BootstrapStage::Completed => {
+            RebalancePolicy::default()
+        }
+        policy => policy,
+    }
+}
+
+fn cutover(text: &str) -> Cutover {
+    let pause = text.split_whitespace().find_map(|word| word.strip_prefix("pause=")?.parse().ok());
+    let full = text.split_whitespace().any(|word| word == "full");
+    Cutover { id: text.to_owned(), full, pause_seconds: pause.unwrap_or(0) }
+}
+
+pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSettings {
+    /// A schedule that matches at all has matched before this.
+    const SOME_TIME_MS: i64 = 2_000_000_000_000;
+    let status = object.status.as_ref().and_then(|status| status.backup.as_ref());
+    let settings = BackupSettings {
+        backup: object.spec.backup.clone(),
+        bootstrap: object.spec.bootstrap.clone(),
+        stage: stage(object),
+        cutover: Some(cutover(&annotation(object, ANNOTATION_CUTOVER)))
+            .filter(|one| !one.id.is_empty()),
+        scheduled_ms: status.and_then(|status| ms_of(status.last_schedule_time.as_ref()?)),
+    };
+    if let Some(backup) = &settings.backup {
+        location("spec.backup.destination", &backup.destination, faults);
+        pod("spec.backup.pod", backup.pod.as_ref(), faults);
+        if backup.retention.is_some() && settings.retention_ms().is_none() {
+            faults.add(
+                "spec.backup.retention",
+                "must be hours, days or weeks, such as 12h, 30d or 4w",
+            );
+        }
+        if backup.schedule.is_some() && settings.due_ms(SOME_TIME_MS).is_none() {
+            faults.add(
+                "spec.backup.schedule",
+                "must be a cron expression of five fields, such as 0 3 * * *",
+            );
+        }
+    }
+    if let Some(bootstrap) = &settings.bootstrap {
+        pod("spec.bootstrap.pod", bootstrap.pod.as_ref(), faults);
+        match (&bootstrap.recovery, &bootstrap.import) {
+            (Some(desired), None) => recovery(desired, faults),
+            (None, Some(desired)) => import(desired, faults),
+            _ => faults.add("spec.bootstrap", "set exactly one of recovery and import"),
+        }
+    }
+    settings
+}
+
+fn pod(path: &str, pod: Option<&AgentPod>, faults: &mut Faults) {
+    if let Some(desired) = pod.and_then(|pod| pod.resources.as_ref()) {
+        resources(&format!("{path}.resources"), desired, faults);
+    }
+}
+
+/// Whether a URL has one of these prefixes, a host or a path, and no place for credentials.
+fn is_url(url: &str, prefixes: &[&str]) -> bool {
+    let rest = prefixes.iter().find_map(|prefix| url.strip_prefix(prefix)).unwrap_or_default();
+    let host = rest.split('/').next().unwrap_or_default();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
+    !host.is_empty() && host.chars().all(is_plain) && !rest.contains('?') && rest.trim() == rest
+}
+
+fn location(path: &str, store: &StoreLocation, faults: &mut Faults) {
+    if store.url.is_some() == store.claim_name.is_some() {
+        faults.add(path, "set exactly one of url and claimName");
+    }
+    if store.url.as_ref().is_some_and(|url| !is_url(url, &["s3://", "gs://", "az://", "file:///"]))
+    {
+        let message = "must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or \
+                       file:///DIRECTORY; a server goes in endpoint, and keys in credentialsSecret";
+        faults.add(format!("{path}.url"), message);
+    }
+    let takes_endpoint = store.url.as_ref().is_some_and(|url| is_url(url, &["s3://", "az://"]));
+    if store
+        .endpoint
+        .as_ref()
+        .is_some_and(|url| !takes_endpoint || !is_url(url, &["https://", "http://"]))
+    {
+        faults.add(
+            format!("{path}.endpoint"),
+            "must be https://HOST or http://HOST, with an s3:// or az:// url",
+        );
+    }
+}
+
+fn recovery(desired: &Recovery, faults: &mut Faults) {
+    let path = |field: &str| format!("spec.bootstrap.recovery.{field}");
+    match &desired.source {
+        Some(source) => location(&path("source"), source, faults),
+        None if desired.backup.is_some() && desired.cluster.is_none() => {}
+        None => faults
+            .add(path("source"), "is required, unless only backup is set and names a RedisBackup"),
+    }
+    match &desired.target_time {
+        Some(_) if desired.backup.is_some() => {
+            faults.add(
+                path("targetTime"),
+                "needs source and no backup; the base is chosen automatically",
+            );
+        }
+        Some(time) if ms_of(time).is_none() => {
+            faults.add(
+                path("targetTime"),
+                "must have a date, a time and a zone, such as 2026-05-01T12:30:00Z",
+            );
+        }
+        _ => {}
+    }
+}
+
+fn import(desired: &Import, faults: &mut Faults) {
+    match (&desired.address, &desired.files) {
+        (Some(address), None) => {
+            let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+            if port.is_none() || address.contains('/') || !is_url(address, &[""]) {
+                let message = "must be HOST:PORT; set tls and passwordSecretRef instead of a URL";
+                faults.add("spec.bootstrap.import.address", message);
+            }
+        }
+        (None, Some(files)) => {
+            location("spec.bootstrap.import.files.source", &files.source, faults)
+        }
+        _ => faults.add("spec.bootstrap.import", "set exactly one of address and files"),
+    }
+}
