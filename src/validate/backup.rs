@@ -183,3 +183,43 @@ fn import(desired: &Import, faults: &mut Faults) {
         _ => faults.add("spec.bootstrap.import", "set exactly one of address and files"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checked(fields: &str) -> (BackupSettings, Vec<String>) {
+        let spec = serde_norway::from_str(&format!("{{shards: 1, {fields}}}")).unwrap();
+        let mut faults = Faults::default();
+        let settings = check(&RedisCluster::new("a", spec), &mut faults);
+        (settings, faults.0.into_iter().map(|fault| fault.path).collect())
+    }
+
+    #[test]
+    fn each_mistake_names_its_field() {
+        for (fields, path) in [
+            ("backup: {destination: {}}", "backup.destination"),
+            ("backup: {destination: {url: 's3://key:secret@b'}}", "backup.destination.url"),
+            ("backup: {destination: {url: 's3://b', endpoint: h}}", "backup.destination.endpoint"),
+            ("backup: {destination: {claimName: a}, retention: 0d}", "backup.retention"),
+            ("backup: {destination: {claimName: a}, schedule: 0 0 3 * * *}", "backup.schedule"),
+            ("bootstrap: {}", "bootstrap"),
+            ("bootstrap: {recovery: {}}", "bootstrap.recovery.source"),
+            ("bootstrap: {import: {address: 'redis://h:1'}}", "bootstrap.import.address"),
+        ] {
+            assert_eq!(checked(fields).1, [format!("spec.{path}")]);
+        }
+    }
+
+    #[test]
+    fn a_schedule_is_due_from_its_first_second() {
+        let (settings, _) =
+            checked("backup: {destination: {}, schedule: 0 3 * * *, retention: 2w}");
+        let at_ms = ms_of("2026-05-01T05:00:00+02:00").unwrap();
+        assert_eq!(
+            [at_ms - 1, at_ms].map(|now| settings.due_ms(now).unwrap()),
+            [at_ms - 86_400_000, at_ms]
+        );
+        assert_eq!(settings.retention_ms(), Some(14 * 86_400_000));
+    }
+}

@@ -22,6 +22,7 @@ groups:
         expr: >-
           holdfast_condition{condition="Available"} == 0
           unless on (namespace, name) max_over_time(holdfast_condition{condition="Hibernated"}[5m]) == 1
+          unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -90,6 +91,36 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} has not been Ready for an hour."
           description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The Ready condition says how the cluster differs from its spec."
+      - alert: HoldfastBackupFailed
+        expr: >-
+          holdfast_condition{condition="BackupReady"} == 0
+          unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
+          unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of {{ $labels.namespace }}/{{ $labels.name }} are failing."
+          description: The BackupReady condition gives the cause and the remedy.
+      - alert: HoldfastBackupTooOld
+        expr: >-
+          holdfast_last_backup_timestamp_seconds + 30 < holdfast_scheduled_backup_timestamp_seconds
+          unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
+          unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled backup of {{ $labels.namespace }}/{{ $labels.name }} is 2 hours overdue."
+          description: The newest complete backup is older than the schedule allows. Check the RedisBackups and the log of the backup pod.
+      - alert: HoldfastArchiveLagging
+        expr: >-
+          holdfast_condition{condition="ContinuousArchiving"} == 0
+          unless on (namespace, name) holdfast_condition{condition="Hibernated"} == 1
+          unless on (namespace, name) holdfast_condition{condition="Bootstrapped"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Recent writes to {{ $labels.namespace }}/{{ $labels.name }} cannot be restored."
+          description: The archive is more than 30 seconds behind. The ContinuousArchiving condition gives the cause.
       - alert: HoldfastCertificateExpires
         expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: warning}

@@ -25,7 +25,14 @@ impl Scratch {
     pub(crate) fn new(now_ms: i64) -> Result<Self> {
         let build = || -> std::result::Result<Core, Box<dyn std::error::Error>> {
             let databases = STANDALONE_DATABASES_MAX;
-            let args = ["--databases", &databases.to_string(), "--proto-max-bulk-len", "4gb"];
+            let args = [
+                "--databases",
+                &databases.to_string(),
+                "--proto-max-bulk-len",
+                "4gb",
+                "--loglevel",
+                "nothing",
+            ];
             let config = holdfast_node::cli::read_config(&args.map(str::to_owned))?;
             let log = holdfast_node::config::logging::start(&config)?;
             let parts = Parts {

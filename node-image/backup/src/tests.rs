@@ -123,14 +123,14 @@ fn retention_keeps_what_a_retained_time_needs_wherever_it_is_killed() {
         let cluster = Cluster::run(3, 20, Memory::default());
         let (store, mut retained) = (&cluster.store, seconds(&cluster.store));
         retained.retain(|at_ms| *at_ms >= cutoff_ms);
-        let (archive, objects) = (Archive::open(store).unwrap(), store.len());
+        let (archive, objects) = (Archive::open(store).unwrap(), store.counts());
         store.fail(Some((step, Fault::KilledAfter)));
         let result = retention::apply(store, &archive, Some(now_ms - cutoff_ms), now_ms);
         store.fail(None);
         check_all(&cluster).unwrap();
         assert!(seconds(store).ends_with(&retained));
         if result.is_ok() {
-            assert!(store.len() < objects * 3 / 4, "{} of {objects}", store.len());
+            assert!(store.counts().iter().zip(objects).all(|(now, before)| *now < before));
             retention::apply(store, &archive, Some(1), now_ms).unwrap();
             assert!(matches!(check_all(&cluster), Ok((1, 1..))), "the newest state never expires");
             return;

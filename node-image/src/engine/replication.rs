@@ -31,7 +31,7 @@ pub mod local_writes;
 pub(crate) mod marks;
 pub(crate) mod members;
 pub mod receive;
-mod refusal;
+pub(crate) mod refusal;
 pub mod resume;
 pub mod sync;
 pub mod unapplied;

@@ -4,6 +4,7 @@
 
 mod arbiters;
 mod atomic_migration;
+mod backup_agent;
 mod client;
 mod client_state;
 mod external;

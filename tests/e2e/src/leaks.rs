@@ -106,3 +106,8 @@ fn processes() -> Vec<(String, String)> {
     });
     ours.collect()
 }
+
+/// Adds a text that must appear nowhere.
+pub(crate) fn mark(secret: &str) {
+    PASSWORDS.lock().unwrap().insert(secret.to_owned());
+}

@@ -12,6 +12,7 @@ pub mod load;
 pub mod prometheus;
 pub mod redis_nodes;
 pub mod rig;
+pub mod s3;
 pub mod secrets;
 pub mod strike;
 pub mod world;

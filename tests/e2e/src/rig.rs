@@ -39,3 +39,6 @@ pub fn on_machines(pattern: &str) -> Vec<PathBuf> {
     let state = state.as_deref().unwrap_or("/var/tmp/holdfast-kubernetes");
     glob::glob(&format!("{state}/node*/{pattern}")).unwrap().flatten().collect()
 }
+
+/// The address at which pods reach a server that a test starts.
+pub const HOST: &str = "10.240.0.1";

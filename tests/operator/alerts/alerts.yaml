@@ -253,3 +253,35 @@ tests:
         expr: 'count(ALERTS{alertname="HoldfastDiskFault",alertstate="firing"})'
         exp_samples: [{labels: "{}", value: 1}]
       - {eval_time: 8m, expr: 'count(ALERTS{alertname="HoldfastDiskRefusesWrites",alertstate="firing"})', exp_samples: []}
+  - name: the store is down for three hours, beside a cluster that is being restored
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_condition{name="cache",condition="BackupReady"}', values: "0x180 1x10"}
+      - {series: 'holdfast_condition{name="cache",condition="ContinuousArchiving"}', values: "0x180 1x10"}
+      - {series: 'holdfast_last_backup_timestamp_seconds{name="cache"}', values: "0x180 9000x10"}
+      - {series: 'holdfast_scheduled_backup_timestamp_seconds{name="cache"}', values: "9000x191"}
+      - {series: 'holdfast_condition{name="copy",condition="Available"}', values: "0x191"}
+      - {series: 'holdfast_condition{name="copy",condition="BackupReady"}', values: "0x191"}
+      - {series: 'holdfast_condition{name="copy",condition="Bootstrapped"}', values: "0x191"}
+    promql_expr_test:
+      - eval_time: 150m
+        expr: 'count(ALERTS{alertname="HoldfastClusterUnavailable",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 150m
+        expr: 'count(ALERTS{alertname="HoldfastBackupFailed",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 185m
+        expr: 'count(ALERTS{alertname="HoldfastBackupFailed",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 150m
+        expr: 'count(ALERTS{alertname="HoldfastBackupTooOld",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 185m
+        expr: 'count(ALERTS{alertname="HoldfastBackupTooOld",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 150m
+        expr: 'count(ALERTS{alertname="HoldfastArchiveLagging",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 185m
+        expr: 'count(ALERTS{alertname="HoldfastArchiveLagging",alertstate="firing"})'
+        exp_samples: []

@@ -4,9 +4,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
 mod connection;
+pub mod content;
 mod process;
 pub mod programs;
 mod server;
+pub mod writes;
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -49,8 +49,11 @@ impl Memory {
         lock(&self.0).steps
     }
 
-    pub(super) fn len(&self) -> usize {
-        lock(&self.0).objects.len()
+    /// The number of objects of each kind.
+    pub(super) fn counts(&self) -> [usize; 3] {
+        let objects = &lock(&self.0).objects;
+        ["backups/", "snapshots/", "log/"]
+            .map(|kind| objects.keys().filter(|name| name.starts_with(kind)).count())
     }
 
     pub(super) fn read_names(&self) -> Vec<String> {

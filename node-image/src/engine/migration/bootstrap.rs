@@ -12,6 +12,7 @@ use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::{Stream, replay_with};
+use crate::engine::replication::refusal;
 use crate::engine::{persistence, reconfigure};
 use crate::messages::reply::CommandError;
 
@@ -57,6 +58,9 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
             is_write = command.is_write() && command.container != "holdfast";
             (is_write || command.name == "select")
                 && slot.is_none_or(|slot| routing.owner_number(slot) == own)
+        });
+        let slot = slot.map_err(|error| {
+            CommandError::text(format!("{} (in '{}')", error.as_str(), refusal::summary(args)))
         })?;
         if is_write {
             let db = core.clients.get(client).map_or(0, |client| client.db);

@@ -30,6 +30,12 @@ impl Backoff {
     }
 }
 
+/// A command and its key, for an error message.
+pub(crate) fn summary(args: &[&[u8]]) -> String {
+    let shown = |arg: &&[u8]| arg.get(..128).unwrap_or(arg).escape_ascii().to_string();
+    args.iter().take(2).map(shown).collect::<Vec<_>>().join(" ")
+}
+
 /// Delays the next attempt. Returns the message for the log.
 pub(super) fn back_off(core: &mut Core, why: &str) -> String {
     let Some(link) = &mut core.replication.following else { return why.to_owned() };
@@ -56,8 +62,7 @@ pub(super) fn of_request(
         core.replication.history.fork(fresh_id(), core.log.end());
     }
     feed::close_all(core);
-    let shown = |arg: &&[u8]| arg.get(..128).unwrap_or(arg).escape_ascii().to_string();
-    let request = args.iter().take(2).map(shown).collect::<Vec<_>>().join(" ");
+    let request = summary(args);
     CommandError::text(back_off(core, &format!("failed to apply '{request}': {}", error.as_str())))
 }
 

@@ -7,6 +7,7 @@ mod applications;
 mod arbiters;
 mod assigned_ids;
 mod autoscaling;
+mod backup;
 mod cert_manager;
 mod comparison;
 mod credentials;

@@ -134,7 +134,7 @@ fn random_writes_have_the_replies_and_results_of_redis_8_8() {
     clients.iter_mut().for_each(load::prepare);
     let mut errors = 0;
     for number in 0..10_000 {
-        let request = load.next();
+        let request = load.request();
         let shown = String::from_utf8(request.join(&b' ')).unwrap();
         if shown.starts_with("DELIFEQ") {
             continue;

@@ -3,10 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test ends by it")]
 
 mod configuration;
-mod content;
 mod data;
-mod load;
 
+use holdfast_testkit::{content, writes as load};
 use std::path::{Path, PathBuf};
 
 use holdfast_testkit::{Server, free_port, programs};

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_testkit::{Connection, Server, text};
+use crate::{Connection, Server, text};
 use holdfast_wire::resp::Value;
 
-pub(crate) type Content = BTreeMap<String, String>;
+/// The text of each value, by database and key.
+pub type Content = BTreeMap<String, String>;
 
-pub(crate) fn list(client: &mut Connection, line: &str) -> Vec<Value> {
+/// The reply to a command that returns an array.
+pub fn list(client: &mut Connection, line: &str) -> Vec<Value> {
     match client.request(&line.split(' ').collect::<Vec<_>>()).unwrap() {
         Value::Array(all) => all,
         other => panic!("{line}: {}", text(&other)),
@@ -15,10 +17,17 @@ pub(crate) fn list(client: &mut Connection, line: &str) -> Vec<Value> {
 }
 
 /// `left_out` names further fields of XINFO that are not compared.
-pub(crate) fn of(server: &Server, left_out: &[&str]) -> Content {
-    let (mut client, mut content) = (server.connect(), Content::new());
+pub fn of(server: &Server, left_out: &[&str]) -> Content {
+    through(server.connect(), left_out)
+}
+
+/// The same for a server that this connection leads to.
+pub fn through(mut client: Connection, left_out: &[&str]) -> Content {
+    let mut content = Content::new();
     for db in 0..2 {
-        client.text(&format!("SELECT {db}"));
+        if client.text(&format!("SELECT {db}")) != "OK" {
+            break;
+        }
         for key in list(&mut client, "KEYS *").iter().map(text) {
             let expiry = client.text(&format!("PEXPIRETIME {key}"));
             content.insert(
@@ -83,7 +92,8 @@ fn stream_fields(pairs: &[Value], left_out: &[&str]) -> String {
     shown
 }
 
-pub(crate) fn assert_same(how: &str, actual: &Content, expected: &Content) {
+/// Panics at the first difference.
+pub fn assert_same(how: &str, actual: &Content, expected: &Content) {
     assert!(expected.len() > 40, "{how}: only {} keys", expected.len());
     assert_eq!(actual.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>(), "{how}");
     for (key, expected) in expected {

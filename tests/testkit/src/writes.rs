@@ -9,18 +9,20 @@
 //! | `%` | The sequence number of a recent stream entry |
 //! | `? ` at the start | Marks a write whose result depends on the time or on chance |
 
+use crate::Connection;
 use holdfast_store::random::Random;
-use holdfast_testkit::Connection;
 use holdfast_wire::resp::request::split_words;
 
-pub(crate) struct Load {
+/// A source of random writes. `HOLDFAST_SEED` seeds it.
+pub struct Load {
     random: Random,
     appended: u64,
     templates: Vec<&'static str>,
 }
 
 impl Load {
-    pub(crate) fn new(is_repeatable: bool) -> Self {
+    /// A repeatable load gives every server the same data.
+    pub fn new(is_repeatable: bool) -> Self {
         let lines = include_str!("writes.txt").lines();
         let lines = lines.filter(|line| !(is_repeatable && line.starts_with('?')));
         let templates = lines.map(|line| line.trim_start_matches("? ")).collect();
@@ -28,7 +30,8 @@ impl Load {
         Self { random: Random::new(seed), appended: 0, templates }
     }
 
-    pub(crate) fn next(&mut self) -> Vec<Vec<u8>> {
+    /// The next write.
+    pub fn request(&mut self) -> Vec<Vec<u8>> {
         let mut below = |count: usize| self.random.below(count as u64) as usize;
         let mut line = self.templates[below(self.templates.len())].to_owned();
         self.appended += u64::from(line.starts_with("XADD x"));
@@ -52,21 +55,21 @@ impl Load {
     }
 
     /// Sends this many writes, some of them in transactions.
-    pub(crate) fn run(&mut self, client: &mut Connection, count: usize) {
+    pub fn run(&mut self, client: &mut Connection, count: usize) {
         for number in 0..count {
             if number % 50 == 0 {
                 client.text("MULTI");
-                client.request(&self.next()).unwrap();
-                client.request(&self.next()).unwrap();
+                client.request(&self.request()).unwrap();
+                client.request(&self.request()).unwrap();
                 client.text("EXEC");
             }
-            client.request(&self.next()).unwrap();
+            client.request(&self.request()).unwrap();
         }
     }
 }
 
 /// What the random writes rarely reach or must find: large encodings, consumers and functions.
-pub(crate) fn prepare(client: &mut Connection) {
+pub fn prepare(client: &mut Connection) {
     let script = "for i = 1, 700 do
         redis.call('hset', 'large-hash', i, i) redis.call('sadd', 'large-set', i)
         redis.call('zadd', 'large-zset', i / 7, i) redis.call('rpush', 'large-list', i .. ARGV[1])
@@ -81,7 +84,7 @@ pub(crate) fn prepare(client: &mut Connection) {
 }
 
 /// Loads a library that uses Valkey's name for the API, if the server has it.
-pub(crate) fn load_library(client: &mut Connection, name: &str) {
+pub fn load_library(client: &mut Connection, name: &str) {
     let is_loaded = ["server", "redis"].iter().any(|api| {
         let code = format!("#!lua name={name}\n{api}.register_function('{name}', function() end)");
         client.call(&["FUNCTION", "LOAD", &code]).unwrap() == name

@@ -1,0 +1,105 @@
+//! Appends to lists in all shards, and remembers when each write was sent and acknowledged.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::Duration;
+
+use holdfast_e2e::World;
+use holdfast_testkit::{content, text};
+
+use super::{connect, primaries};
+
+pub(super) fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+/// An element is the time at which it was sent. This maps it to that of its acknowledgement.
+type Acks = BTreeMap<i64, i64>;
+type Lists = BTreeMap<String, Vec<i64>>;
+
+pub(super) struct Writers(Arc<AtomicBool>, Vec<(String, JoinHandle<Acks>)>);
+
+/// The lists as the original cluster had them in the end. A failover may have lost some writes.
+pub(super) struct History(Lists, BTreeMap<String, Acks>);
+
+fn write(key: &str, seed: &str, password: &str, stop: &AtomicBool) -> Acks {
+    let (mut acks, mut node) = (Acks::new(), None);
+    while !stop.load(Relaxed) {
+        sleep(Duration::from_millis(25));
+        node = node.or_else(|| connect(seed, 6379, password));
+        let sent_ms = now_ms();
+        let reply = node
+            .as_mut()
+            .map(|node| node.text(&format!("RPUSH {key} {sent_ms}")))
+            .unwrap_or_default();
+        if reply.parse::<u64>().is_ok() {
+            acks.insert(sent_ms, now_ms());
+        } else {
+            let host = reply.strip_prefix("-MOVED ").and_then(|rest| rest.split([' ', ':']).nth(1));
+            node = host.and_then(|host| connect(host, 6379, password));
+        }
+    }
+    acks
+}
+
+fn lists(world: &World, name: &str) -> Lists {
+    let mut lists = Lists::new();
+    for mut node in primaries(world, name) {
+        for key in content::list(&mut node, "KEYS list*").iter().map(text) {
+            let list = content::list(&mut node, &format!("LRANGE {key} 0 -1"));
+            assert!(
+                lists
+                    .insert(key, list.iter().map(|at| text(at).parse().unwrap()).collect())
+                    .is_none()
+            );
+        }
+    }
+    lists
+}
+
+impl Writers {
+    pub(super) fn start(world: &World, name: &str) -> Self {
+        let (stop, seed, password) = (Arc::default(), world.service_ip(name), world.password(name));
+        let threads = (0..24).map(|number| format!("list{number}")).map(|key| {
+            let (stop, seed, password) = (Arc::clone(&stop), seed.clone(), password.clone());
+            (key.clone(), spawn(move || write(&key, &seed, &password, &stop)))
+        });
+        Self(Arc::clone(&stop), threads.collect())
+    }
+
+    pub(super) fn finish(self, world: &World, name: &str) -> History {
+        self.0.store(true, Relaxed);
+        let acks: BTreeMap<_, _> =
+            self.1.into_iter().map(|(key, one)| (key, one.join().unwrap())).collect();
+        let lists = lists(world, name);
+        let lost =
+            acks.iter().flat_map(|(key, acks)| acks.keys().filter(|at| !lists[key].contains(at)));
+        println!(
+            "{} writes, {} lost in the failover",
+            acks.values().flatten().count(),
+            lost.count()
+        );
+        History(lists, acks)
+    }
+}
+
+impl History {
+    /// Each list is a prefix, with every write before `from_ms` and none after `to_ms`.
+    pub(super) fn check(&self, world: &World, name: &str, from_ms: i64, to_ms: i64) {
+        let mut restored = lists(world, name);
+        for (key, original) in &self.0 {
+            let list = restored.remove(key).unwrap_or_default();
+            let rest =
+                original.strip_prefix(&*list).unwrap_or_else(|| panic!("{key} is no prefix"));
+            let missing =
+                rest.iter().filter_map(|at| self.1[key].get(at)).find(|at| **at < from_ms);
+            assert_eq!(
+                (missing, list.last().filter(|at| **at > to_ms)),
+                (None, None),
+                "{name}: {key}"
+            );
+        }
+    }
+}
