@@ -55,7 +55,7 @@ spec:
             type: object
           status:
             default:
-              message: waiting until spec.cluster names a running RedisCluster in this namespace
+              message: waiting for the operator; spec.cluster must name a running RedisCluster
               phase: Pending
             description: The observed state of the backup.
             properties:

@@ -1,4 +1,4 @@
-//! The backup agent: a second program in the node's image that moves data into and out of a cluster.
+//! The backup agent: a program in the node's image that moves data into and out of a cluster.
 //!
 //! ```text
 //!   nodes ── snapshots ──> backup  ─┐          ┌─> restore ─┐

@@ -38,7 +38,8 @@ fn observers_that_read_nothing_neither_delay_writers_nor_fill_the_node() {
 
 #[test]
 fn a_closed_node_keeps_expired_keys_and_obeys_only_the_newest_loader() {
-    let cluster = Cluster::create(1, 0, &["--holdfast-bootstrap", "yes"]);
+    let cluster = Cluster::create(1, 0, &[]);
+    assert_eq!(cluster.nodes[0].ask("CONFIG SET holdfast-bootstrap yes"), "OK");
     let (node, load) = (&cluster.nodes[0], |bytes| ["HOLDFAST", "LOAD", bytes]);
     let (mut old, mut new) = (node.open(), node.open());
     assert_eq!([old.text("HOLDFAST LOAD-BEGIN"), new.text("HOLDFAST LOAD-BEGIN")], ["OK"; 2]);

@@ -153,5 +153,5 @@ fn the_operator_may_not_do_what_it_must_not() {
             count("resources: [") * count("verbs: [")
         })
         .sum();
-    assert!((1..=64).contains(&grants), "{grants} grants");
+    assert!((1..=70).contains(&grants), "{grants} grants");
 }

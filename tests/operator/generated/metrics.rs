@@ -76,6 +76,9 @@ fn of_operator() -> Families {
     metrics.data_losses.get_or_create(&cluster).inc();
     metrics.oom_kills.get_or_create(&cluster).inc();
     metrics.certificate_expiry.get_or_create(&cluster).set(0.0);
+    metrics.last_backup.get_or_create(&cluster).set(0.0);
+    metrics.scheduled_backup.get_or_create(&cluster).set(0.0);
+    metrics.archive_lag.get_or_create(&cluster).set(0.0);
     metrics.last_success.get_or_create(&cluster).set(0.0);
     let effect = EffectLabels { effect: "Apply".into(), result: "ok".into() };
     metrics.effects.get_or_create(&effect).inc();

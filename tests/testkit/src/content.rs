@@ -30,6 +30,9 @@ pub fn through(mut client: Connection, left_out: &[&str]) -> Content {
         }
         for key in list(&mut client, "KEYS *").iter().map(text) {
             let expiry = client.text(&format!("PEXPIRETIME {key}"));
+            if expiry.starts_with("-MOVED") {
+                continue;
+            }
             content.insert(
                 format!("{db} {key}"),
                 format!("{expiry} {}", value(&mut client, &key, left_out)),

@@ -99,7 +99,7 @@ impl Catalog {
         windows
     }
 
-    /// Forgets what no time from `cutoff_ms` on needs, and useless chains that ended before `idle_ms`.
+    /// Forgets what no time from `cutoff_ms` on needs, and useless chains older than `idle_ms`.
     pub(crate) fn trim(&mut self, cutoff_ms: i64, idle_ms: i64) {
         self.chains.retain_mut(|chain| {
             chain.trim(cutoff_ms);

@@ -57,7 +57,9 @@ impl Import<'_> {
             }
             Some(_) => drop(self.check()?),
         }
-        let counted = if (keys_min..=keys_max).contains(&keys) {
+        let suspects = self.primaries.iter_mut().filter(|_| keys < keys_min);
+        let strays: u64 = suspects.map(|one| one.stray_keys()).sum::<Result<_>>()?;
+        let counted = if (keys_min..=keys_max).contains(&(keys + strays)) {
             compared
         } else {
             Err(format!("the source has {keys_min} keys and this cluster {keys}"))

@@ -42,7 +42,15 @@ impl Psync {
             return Ok(None);
         }
         let mut link = source.connect(&primary.server.address)?;
-        let reply = link.try_call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+        let reply = link.try_call(&[
+            "REPLCONF",
+            "capa",
+            "eof",
+            "capa",
+            "psync2",
+            "capa",
+            "holdfast-rdb-14",
+        ])?;
         let line = if link.check(reply).is_ok() {
             // Valkey sends field TTLs only to a replica that announces its version 9.
             link.try_call(&["REPLCONF", "version", holdfast_node::VALKEY_VERSION])?;

@@ -65,6 +65,9 @@ impl Router {
             command.and_then(|command| keys::positions(command, args)).unwrap_or_default();
         let keys: Vec<&[u8]> = positions.iter().filter_map(|at| args.get(*at).copied()).collect();
         let Some(first) = keys.first() else { return unsupported(args) };
+        if is(&["mset", "msetnx", "msetex"]) {
+            return self.set_each(args, &positions, target);
+        }
         if !self.slots.contains(key_slot(first)) {
             // The source is importing the slot. The import starts again if that completes.
             return Ok(());
@@ -80,12 +83,23 @@ impl Router {
             target.write(self.db, first, args)
         } else if is(&["del", "unlink"]) {
             keys.iter().try_for_each(|key| target.replace(self.db, key, None))
-        } else if is(&["mset", "msetnx"]) {
-            let mut pairs = args[1..].as_chunks().0.iter();
-            pairs.try_for_each(|[key, value]| target.write(self.db, key, &[b"SET", key, value]))
         } else {
             self.run_here(args, keys, target)
         }
+    }
+
+    /// NX and XX have held, or the request would not be in the stream. Valkey 9.1 accepts MSETEX
+    /// for slots of other nodes, where no client can read the keys.
+    fn set_each(&self, args: &[&[u8]], positions: &[usize], target: &mut Target) -> Result {
+        let options = positions.last().and_then(|last| args.get(last + 2..)).unwrap_or_default();
+        let expiry: Vec<_> =
+            options.iter().copied().filter(|arg| !is_one_of(&[arg], &["nx", "xx"])).collect();
+        for pair in positions.iter().filter_map(|at| args.get(*at..at + 2)) {
+            if self.slots.contains(key_slot(pair[0])) {
+                target.write(self.db, pair[0], &[&[&b"SET"[..]], pair, &expiry].concat())?;
+            }
+        }
+        Ok(())
     }
 
     fn run_here(&mut self, args: &[&[u8]], mut keys: Vec<&[u8]>, target: &mut Target) -> Result {

@@ -1,4 +1,4 @@
-//! A blocking [`Store`] on top of `object_store`, with timeouts and errors that are fit for a status.
+//! A blocking [`Store`] on top of `object_store`, with timeouts and errors fit for a status.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};

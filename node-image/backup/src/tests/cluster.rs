@@ -1,4 +1,4 @@
-//! Three shards with skewed clocks that migrate slots and fail over, and the agent that follows them.
+//! Three shards with skewed clocks that migrate slots and fail over, and their agent.
 //!
 //! Each write appends the true time to a list, so a restored list shows where it was cut.
 

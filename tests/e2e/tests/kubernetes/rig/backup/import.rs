@@ -17,7 +17,7 @@ use super::{connect, delete, plugin, primaries};
 const PASSWORD: &str = "the-password-of-the-source";
 /// The rules that the manual gives.
 const USER: &str = "user importer on >the-password-of-the-source ~* &* +info +scan +type +dump +pexpiretime +pttl \
-                    +select +cluster|nodes +psync +replconf";
+                    +select +cluster|nodes +cluster|countkeysinslot +psync +replconf";
 const SCAN_RULES: &str = "-psync -replconf +psubscribe +ping +function|dump +config|get";
 
 struct Source {
