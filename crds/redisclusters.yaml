@@ -5299,6 +5299,9 @@ spec:
                   lastScheduleTime:
                     description: The last time of `schedule` for which a RedisBackup was created.
                     type: string
+                  lastScheduled:
+                    description: The name of that RedisBackup.
+                    type: string
                   windows:
                     default: []
                     description: The newest 16 periods in which every second can be restored, oldest first.
@@ -5345,6 +5348,11 @@ spec:
                         description: Whether it has succeeded.
                         type: boolean
                     type: object
+                  keys:
+                    description: The number of keys that were loaded.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
                   lag:
                     description: How far an import is behind its source, in bytes or keys. Present after the first copy.
                     type: string
@@ -5899,7 +5907,7 @@ spec:
           message: storage cannot be removed once every pod has a volume; to stop writing keys to it, set persistence.mode to none
           rule: has(self.spec.storage) || !has(oldSelf.spec.storage) || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.adding) && oldSelf.status.storage.adding)
         - fieldPath: .spec.bootstrap
-          message: bootstrap cannot be removed while the data is incomplete; correct it, or delete the cluster
+          message: bootstrap cannot be removed while the data is incomplete; correct it, or delete the cluster and its volume claims
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || oldSelf.status.bootstrap.stage != 'Loading'
     served: true
     storage: true

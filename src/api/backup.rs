@@ -184,6 +184,9 @@ pub struct BackupStatus {
     /// The last time of `schedule` for which a RedisBackup was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_schedule_time: Option<String>,
+    /// The name of that RedisBackup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_scheduled: Option<String>,
     /// The newest 16 periods in which every second can be restored, oldest first.
     pub windows: Vec<RecoveryWindow>,
     /// The age of the newest second that can be restored. Absent unless `continuous` is set.
@@ -231,6 +234,9 @@ pub struct BootstrapStatus {
     /// How far an import is behind its source, in bytes or keys. Present after the first copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<String>,
+    /// The number of keys that were loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
     /// The last cutover that was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cutover: Option<RequestResult>,

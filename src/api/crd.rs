@@ -86,7 +86,7 @@ pub fn backup_crd() -> CustomResourceDefinition {
             ..ValidationRule::default()
         }]);
         // The operator sees a backup only when it reconciles the backup's cluster.
-        let message = "waiting for the operator; spec.cluster must name a running RedisCluster";
+        let message = "waiting for the operator to find the cluster";
         if let Some(status) = root.properties.as_mut().and_then(|fields| fields.get_mut("status")) {
             status.default =
                 Some(JSON(serde_json::json!({"phase": "Pending", "message": message})));

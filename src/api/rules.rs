@@ -264,7 +264,7 @@ pub const RULES: &[Rule] = &[
         cel: "has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || !has(oldSelf.status) || \
               !has(oldSelf.status.bootstrap) || oldSelf.status.bootstrap.stage != 'Loading'",
         message: "bootstrap cannot be removed while the data is incomplete; correct it, or delete \
-                  the cluster",
+                  the cluster and its volume claims",
         field_path: Some(".spec.bootstrap"),
         path: "spec.bootstrap",
         holds: |new, old| {

@@ -16,6 +16,7 @@ use crate::api::{
     BackupPhase, BootstrapStage, LABEL_SCHEDULED, RedisBackup, RedisBackupStatus, second_of,
 };
 use crate::resources::{Object, agent_client_port, agent_name, agent_objects};
+use crate::validate::{ValidatedCluster, fnv64};
 
 /// How many failed RedisBackups of the schedule are kept.
 const FAILED_KEPT: usize = 3;
@@ -49,9 +50,18 @@ impl fmt::Display for BackupStep {
     }
 }
 
-/// The name of the RedisBackup for a time of the schedule, such as `cache-20260501-0300`.
-pub(crate) fn scheduled_name(cluster: &str, due_ms: i64) -> String {
-    format!("{cluster}-{:.13}", second_of(due_ms).replace(['-', ':'], "").replace('T', "-"))
+/// The time and the name of the RedisBackup that is due, such as `cache-20260501-0300-1f6e`. A new
+/// store and a recreated cluster give another name, so that they get a backup at once.
+pub(crate) fn due(cluster: &ValidatedCluster, now_ms: i64) -> Option<(String, String)> {
+    let time = second_of(cluster.backups.due_ms(now_ms)?);
+    let place = cluster.backups.backup.as_ref()?.destination.place();
+    let suffix = fnv64(format!("{}{place}", cluster.uid).as_bytes()) as u16;
+    let name = format!(
+        "{}-{:.13}-{suffix:04x}",
+        cluster.name,
+        time.replace(['-', ':'], "").replace('T', "-")
+    );
+    Some((time, name))
 }
 
 pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
@@ -106,6 +116,7 @@ fn instructions(context: &Context<'_>, has_data: bool) -> Instructions {
         tasks: backups.filter_map(|backup| status::task(backup)).collect(),
         load,
         cutover: settings.cutover.clone().filter(|_| load),
+        keys: settings.loaded_keys.unwrap_or(0),
         open: settings.stage == BootstrapStage::Opening,
     }
 }
@@ -114,11 +125,9 @@ fn schedule(context: &Context<'_>, steps: &mut Vec<BackupStep>) {
     let (settings, all) = (&context.cluster.backups, &context.observed.backups.objects);
     let scheduled =
         || all.iter().rev().filter(|backup| backup.labels().contains_key(LABEL_SCHEDULED));
-    let due_ms = settings
-        .due_ms(context.observed.at_ms)
-        .filter(|due_ms| Some(*due_ms) > settings.scheduled_ms);
     // Backups that take longer than the interval must not pile up.
-    if let Some(name) = due_ms.map(|due_ms| scheduled_name(&context.cluster.name, due_ms))
+    if let Some((_, name)) = due(context.cluster, context.observed.at_ms)
+        && settings.scheduled.as_ref() != Some(&name)
         && scheduled().all(|backup| backup.phase() > BackupPhase::Running)
         && all.iter().all(|backup| backup.name_any() != name)
     {

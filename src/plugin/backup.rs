@@ -231,11 +231,13 @@ async fn list(session: &Session, only: Option<&str>) -> Result<(), PluginError> 
 
 async fn verify(session: &Session, name: &str, wait: &Wait) -> Result<(), PluginError> {
     let (cluster, status) = session.backup(name).await?;
-    let current =
-        session.cluster(&cluster).await.ok().and_then(|one| Some(one.status?.backup?.directory));
-    if status.phase == BackupPhase::Completed && current != status.directory {
+    let current = session.cluster(&cluster).await.ok().and_then(|one| {
+        Some((one.status?.backup?.directory, one.spec.backup?.destination.place()))
+    });
+    let own = status.directory.zip(status.destination.map(|store| store.place()));
+    if status.phase == BackupPhase::Completed && current != own {
         return refuse(format!(
-            "the cluster of RedisBackup {name} has no agent; use holdfast backup verify"
+            "no running cluster uses the store of RedisBackup {name}; use holdfast backup verify"
         ));
     }
     let request = Timestamp::now().to_string();
@@ -271,7 +273,7 @@ async fn cut_over(
     match read().await? {
         status if status.stage >= BootstrapStage::Opening => {}
         status if status.lag.is_some() => {
-            annotate(session, name, ANNOTATION_CUTOVER, request).await?
+            annotate(session, name, ANNOTATION_CUTOVER, request).await?;
         }
         status => {
             let line = progress_line(&status.message, status.progress.as_ref());

@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
 use crate::api::{BackupPhase, BackupStatus, BootstrapStage, RecoveryWindow, ms_of, second_of};
-use crate::plan::backup::scheduled_name;
+use crate::plan::backup::due;
 use crate::plan::{BackupStep, Step};
 use crate::resources::backup_directory;
 
@@ -94,13 +94,10 @@ impl Facts<'_, '_> {
         let is_continuous = settings.backup.as_ref()?.continuous;
         let mut status = standing.cloned().unwrap_or_default();
         status.directory = backup_directory(self.cluster, cluster_id);
-        if let Some(due_ms) = settings.due_ms(now_ms)
-            && facts
-                .objects
-                .iter()
-                .any(|one| one.name_any() == scheduled_name(&self.cluster.name, due_ms))
+        if let Some((time, name)) = due(self.cluster, now_ms)
+            && facts.objects.iter().any(|backup| backup.name_any() == name)
         {
-            status.last_schedule_time = Some(second_of(due_ms));
+            (status.last_schedule_time, status.last_scheduled) = (Some(time), Some(name));
         }
         if let Some(stored) = facts.state().and_then(|state| state.backups.as_ref()) {
             status.last_backup_time =

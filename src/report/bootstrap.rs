@@ -6,14 +6,17 @@
 //!
 //! The planner acts on a stage only after this report has been stored.
 
+use holdfast_wire::backup_agent::{Progress, State};
+
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
 use crate::facts::Observed;
 use crate::validate::ValidatedCluster;
 
-const DATA_PRESENT: &str = "the nodes already have data, which is never overwritten; remove \
-    spec.bootstrap to serve it, or delete the cluster and its volume claims and create it again";
+const DATA_PRESENT: &str = "the volumes already have data, which is never overwritten. If it is \
+    from a restore or an import that did not complete, delete the cluster and its volume claims \
+    and create it again. Otherwise remove spec.bootstrap to serve it";
 
 /// The next stage and the `Bootstrapped` condition. `difference` is why the nodes are not ready.
 pub(super) fn advance(
@@ -30,6 +33,10 @@ pub(super) fn advance(
     let judgement = match (stage, facts.state()) {
         (Completed, _) => return done(),
         (Opening, Some(state)) if state.is_open => return done(),
+        // Data was lost since the load. The agent waits for this stage before it starts again.
+        (Opening, Some(State { load: Progress { failure: Some(failure), .. }, .. })) => {
+            return (Loading, failed(failure));
+        }
         (Opening, Some(state)) => state.failures.values().next().map_or(opening().1, failed),
         (Pending, _) if has_keys() => no("DataPresent", DATA_PRESENT),
         (_, None) => missing_origin(cluster, observed).unwrap_or((
@@ -102,11 +109,11 @@ impl Facts<'_, '_> {
         let (stage, (_, reason, message)) = self.bootstrap.clone();
         let mut status = BootstrapStatus { stage, message, ..BootstrapStatus::default() };
         match (standing, self.observed.backups.state()) {
-            (Some(old), _) if old.stage >= BootstrapStage::Opening => {
-                status.message.clone_from(&old.message)
+            (Some(old), _) if old.stage.min(stage) >= BootstrapStage::Opening => {
+                status = BootstrapStatus { stage, ..old.clone() }
             }
-            (_, Some(state)) if state.load.is_finished => {
-                status.message.clone_from(&state.load.step)
+            (_, Some(state)) if stage == BootstrapStage::Opening => {
+                (status.message, status.keys) = (state.load.step.clone(), Some(state.loaded_keys));
             }
             (_, Some(state)) => {
                 status.progress = TransferProgress::of(&state.load).filter(|_| reason == "Loading");

@@ -109,7 +109,7 @@ fn in_use(cluster: &ValidatedCluster) -> String {
         line(&format!("{}holdfast-log-marks", holdfast_directives::IF_KNOWN), "yes");
     }
     // A node that cannot keep clients out must not start.
-    if cluster.backups.stage < crate::api::BootstrapStage::Opening {
+    if cluster.backups.stage < crate::api::BootstrapStage::Completed {
         line("holdfast-bootstrap", "yes");
     }
     // A shard that is down makes only its own slots unavailable.

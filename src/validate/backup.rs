@@ -21,8 +21,10 @@ pub struct BackupSettings {
     pub stage: BootstrapStage,
     /// The requested cutover.
     pub cutover: Option<Cutover>,
-    /// The last time of the schedule that has its RedisBackup.
-    pub scheduled_ms: Option<i64>,
+    /// The recorded number of loaded keys.
+    pub loaded_keys: Option<u64>,
+    /// The name of the last RedisBackup of the schedule.
+    pub scheduled: Option<String>,
 }
 
 impl BackupSettings {
@@ -77,7 +79,8 @@ pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSetting
         stage: stage(object),
         cutover: Some(cutover(&annotation(object, ANNOTATION_CUTOVER)))
             .filter(|one| !one.id.is_empty()),
-        scheduled_ms: status.and_then(|status| ms_of(status.last_schedule_time.as_ref()?)),
+        loaded_keys: object.status.as_ref().and_then(|status| status.bootstrap.as_ref()?.keys),
+        scheduled: status.and_then(|status| status.last_scheduled.clone()),
     };
     if let Some(backup) = &settings.backup {
         location("spec.backup.destination", &backup.destination, faults);
@@ -178,7 +181,7 @@ fn import(desired: &Import, faults: &mut Faults) {
             }
         }
         (None, Some(files)) => {
-            location("spec.bootstrap.import.files.source", &files.source, faults)
+            location("spec.bootstrap.import.files.source", &files.source, faults);
         }
         _ => faults.add("spec.bootstrap.import", "set exactly one of address and files"),
     }

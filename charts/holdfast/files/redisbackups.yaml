@@ -55,7 +55,7 @@ spec:
             type: object
           status:
             default:
-              message: waiting for the operator; spec.cluster must name a running RedisCluster
+              message: waiting for the operator to find the cluster
               phase: Pending
             description: The observed state of the backup.
             properties:

@@ -45,6 +45,8 @@ pub(crate) struct Import<'a> {
     feeds: Vec<Box<dyn Feed>>,
     target: &'a mut Target,
     meter: &'a Meter,
+    /// The length of the source's pause in seconds, and when it was last renewed.
+    paused: Option<(u32, Instant)>,
 }
 
 impl<'a> Import<'a> {
@@ -56,8 +58,9 @@ impl<'a> Import<'a> {
         let mut source = Source::new(job)?;
         let mut primaries = source.primaries()?;
         let keys = preflight::check(&mut primaries, target)?;
+        target.clear()?;
         meter.start(keys, format!("copying {}", job.address));
-        Ok(Self { source, primaries, feeds: Vec::new(), target, meter })
+        Ok(Self { source, primaries, feeds: Vec::new(), target, meter, paused: None })
     }
 
     fn is_copied(&self) -> bool {
@@ -85,6 +88,11 @@ impl<'a> Import<'a> {
     }
 
     fn step(&mut self) -> Result<bool> {
+        if let Some((seconds, _)) =
+            self.paused.filter(|(_, since)| since.elapsed().as_millis() > 250)
+        {
+            self.pause(seconds)?;
+        }
         let mut is_busy = false;
         for (feed, primary) in self.feeds.iter_mut().zip(&mut self.primaries) {
             is_busy |= feed.step(primary, self.target, self.meter)?;

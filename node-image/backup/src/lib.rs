@@ -11,6 +11,7 @@
 
 mod agent;
 mod archive;
+mod audit;
 mod backup;
 mod cli;
 mod error;

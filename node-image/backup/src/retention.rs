@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::archive::Archive;
+use crate::audit::audit;
 use crate::error::Result;
 use crate::format::{LOG, Manifest, SNAPSHOTS, parse_segment_name};
 use crate::store::Store;
@@ -14,7 +15,7 @@ pub(crate) const GRACE_MS: i64 = 3_600_000;
 /// The most segments that one run deletes, to bound its memory.
 const SEGMENTS_MAX: usize = 200_000;
 
-/// Returns the backups that are left. The newest backup and the newest restorable time never
+/// Returns the intact backups that are left. The newest one and the newest restorable time never
 /// expire. No backup may be running.
 pub(crate) fn apply(
     store: &dyn Store,
@@ -22,10 +23,11 @@ pub(crate) fn apply(
     retention_ms: Option<i64>,
     now_ms: i64,
 ) -> Result<Vec<Manifest>> {
-    let mut backups = store.manifests(&store.backup_ids()?)?;
+    let (mut backups, mut damaged) = audit(store, archive)?;
     let cutoff_ms = retention_ms.map_or(0, |retention_ms| now_ms - retention_ms);
     let old = backups.iter().take_while(|backup| backup.completed_ms < cutoff_ms).count();
     let expired = backups.drain(..old.min(backups.len().saturating_sub(1)));
+    let expired = expired.chain(damaged.extract_if(.., |backup| backup.completed_ms < cutoff_ms));
     store.delete(&expired.map(|backup| Manifest::name(&backup.id)).collect::<Vec<_>>())?;
 
     let archived_ms = archive.publish(store)?.windows().last().map(|(_, last_ms)| *last_ms);
@@ -34,7 +36,11 @@ pub(crate) fn apply(
     archive.with_catalog(|catalog| catalog.trim(cutoff_ms.min(newest_ms.unwrap_or(0)), idle_ms));
     let chains = archive.publish(store)?.chains;
 
-    let of_backups = backups.iter().flat_map(|backup| &backup.shards).map(|shard| &shard.snapshot);
+    let of_backups = backups
+        .iter()
+        .chain(&damaged)
+        .flat_map(|backup| &backup.shards)
+        .map(|shard| &shard.snapshot);
     let bases = chains.iter().flat_map(|chain| &chain.bases);
     let used: BTreeSet<&str> = of_backups.chain(bases).map(|one| one.id.as_str()).collect();
     let mut unused: BTreeMap<String, (i64, Vec<String>)> = BTreeMap::new();

@@ -119,8 +119,7 @@ fn serving_shards(nodes: &Nodes) -> Result<Vec<Shard>> {
 }
 
 impl Target {
-    /// Connects, and deletes all keys and functions.
-    pub(crate) fn begin(nodes: &Nodes) -> Result<Self> {
+    pub(crate) fn connect(nodes: &Nodes) -> Result<Self> {
         let (mut primaries, mut owners) = (Vec::new(), vec![0; SLOTS.into()]);
         for shard in serving_shards(nodes)? {
             let (node, position) = nodes.primary(&shard)?;
@@ -138,10 +137,15 @@ impl Target {
                 unanswered: 0,
             });
         }
-        for primary in &mut primaries {
-            primary.node.call(&["HOLDFAST", "LOAD-BEGIN"])?;
-        }
+
         Ok(Self { primaries, owners, functions: Scratch::new(0)? })
+    }
+
+    /// Deletes all keys and functions. This must precede any write.
+    pub(crate) fn clear(&mut self) -> Result {
+        self.primaries
+            .iter_mut()
+            .try_for_each(|one| one.node.call(&["HOLDFAST", "LOAD-BEGIN"]).map(drop))
     }
 
     pub(crate) fn databases(&self) -> usize {
@@ -274,9 +278,18 @@ impl Sink for Target {
 }
 
 /// Admits clients. A replica that is missed follows with the next change of its configuration file.
-pub(crate) fn open(nodes: &Nodes) -> Result {
-    for shard in serving_shards(nodes)? {
-        let (mut primary, position) = nodes.primary(&shard)?;
+pub(crate) fn open(nodes: &Nodes, loaded_keys: u64) -> Result {
+    let shards = serving_shards(nodes)?;
+    let primaries: Vec<_> =
+        shards.iter().map(|shard| nodes.primary(shard)).collect::<Result<_>>()?;
+    // Once a node is open, clients may have deleted keys.
+    let keys: Option<u64> =
+        primaries.iter().map(|(_, one)| one.is_closed.then_some(one.keys)).sum();
+    if let Some(keys) = keys.filter(|keys| *keys < loaded_keys) {
+        return Reason::ContentMismatch
+            .fail(format!("only {keys} of the {loaded_keys} loaded keys are left; loading again"));
+    }
+    for (shard, (mut primary, position)) in shards.iter().zip(primaries) {
         primary.call(&["HOLDFAST", "LOAD-END"])?;
         for (mut replica, _) in shard.replicas.iter().flat_map(|one| nodes.replica(one, &position))
         {

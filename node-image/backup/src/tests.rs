@@ -138,6 +138,36 @@ fn retention_keeps_what_a_retained_time_needs_wherever_it_is_killed() {
     }
 }
 
+#[test]
+fn after_an_audit_only_what_restores_is_offered() {
+    let cluster = Cluster::run(4, 12, Memory::default());
+    let (store, mut names) = (&cluster.store, Vec::new());
+    let (archive, all) = (Archive::open(store).unwrap(), seconds(store));
+    for kind in ["log", "snapshots"] {
+        store.list(kind, &mut |name, _| names.push(name.to_owned())).unwrap();
+    }
+    for name in names.into_iter().step_by(4) {
+        let object = store.get(&name).unwrap().unwrap();
+        store.delete(std::slice::from_ref(&name)).unwrap();
+        for backup in retention::apply(store, &archive, None, 0).unwrap() {
+            cluster.check(Some(&backup.id), None, 0..i64::MAX).unwrap();
+        }
+        seconds(store)
+            .into_iter()
+            .try_for_each(|at| cluster.check(None, Some(at), at - 500..at + 500))
+            .unwrap();
+        assert!(
+            name.starts_with("log") || seconds(store).last() == all.last(),
+            "another base serves"
+        );
+        store.put(&name, object).unwrap();
+    }
+    assert_eq!(
+        (retention::apply(store, &archive, None, 0).unwrap().len(), seconds(store)),
+        (2, all)
+    );
+}
+
 /// These files were written by real nodes. Every later release must restore them.
 #[test]
 fn format_version_1_restores() {

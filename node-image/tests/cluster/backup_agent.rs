@@ -13,8 +13,8 @@ fn observers_that_read_nothing_neither_delay_writers_nor_fill_the_node() {
     client.text("CONFIG SET rdbcompression no");
     let mut overwrite = || {
         (0..150).for_each(|key| {
-            assert_eq!(client.call(&["SET", &key.to_string(), &value]).unwrap(), "OK")
-        })
+            assert_eq!(client.call(&["SET", &key.to_string(), &value]).unwrap(), "OK");
+        });
     };
     overwrite();
     let (mut snapshot, mut stream, info) = (node.open(), node.open(), node.ask("INFO replication"));

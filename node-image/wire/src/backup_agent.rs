@@ -127,6 +127,8 @@ pub struct Instructions {
     pub cutover: Option<Cutover>,
     /// The end of the load is recorded, so clients may be admitted.
     pub open: bool,
+    /// The cluster opens only if it still has this many keys.
+    pub keys: u64,
 }
 
 /// One backup to take or to verify.
@@ -218,6 +220,8 @@ pub struct State {
     pub failures: BTreeMap<String, Failure>,
     /// A restore or an import.
     pub load: Progress,
+    /// The number of keys when the load ended.
+    pub loaded_keys: u64,
     /// How far an import is behind its source. `None` until the first copy is complete.
     pub lag: Option<String>,
     /// The ID of the last cutover that was refused, and why.

@@ -52,6 +52,15 @@ pub struct StoreLocation {
     pub credentials_secret: Option<String>,
 }
 
+impl StoreLocation {
+    /// Identifies the store, whatever the credentials are.
+    pub(crate) fn place(&self) -> String {
+        [&self.url, &self.claim_name, &self.endpoint]
+            .map(|part| part.as_deref().unwrap_or_default())
+            .join(" ")
+    }
+}
+
 /// The pod that moves the data.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]

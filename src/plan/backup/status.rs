@@ -66,15 +66,14 @@ pub(super) fn of(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStat
             status.message.clone_from(&damage.message);
         }
     }
-    let place =
-        |store: &StoreLocation| [&store.url, &store.claim_name, &store.endpoint].map(Clone::clone);
     if status.phase == BackupPhase::Completed
         && status.directory == directory
-        && status.destination.as_ref().map(place) == Some(place(&desired.destination))
+        && status.destination.as_ref().map(StoreLocation::place)
+            == Some(desired.destination.place())
         && state.backups.as_ref().is_some_and(|stored| !stored.contains_key(&backup.id()))
     {
         (status.phase, status.message) =
-            (BackupPhase::Expired, "it is no longer in the store".to_owned());
+            (BackupPhase::Expired, "it is no longer complete in the store".to_owned());
     }
     status
 }

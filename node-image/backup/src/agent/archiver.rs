@@ -85,7 +85,7 @@ impl Archiver<'_> {
     fn needs_base(&self, shard: &Shard) -> bool {
         let Some(stream) = lock(&self.streams).get(&shard.id).cloned() else { return false };
         let is_due = self.archive.with_catalog(|catalog| {
-            let newest = catalog.open_chain(&stream).map(|chain| chain.bases.last());
+            let newest = catalog.open_chain(&stream).map(|chain| chain.usable_bases().next_back());
             newest.is_some_and(|base| {
                 base.is_none_or(|base| now_ms() - base.mark.time_ms > BASE_AGE_MS_MAX)
             })

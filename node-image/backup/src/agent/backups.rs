@@ -7,9 +7,10 @@ use holdfast_wire::backup_agent::{BackupJob, Instructions, StoredBackup, Task};
 
 use super::{Agent, archiver};
 use crate::archive::Archive;
-use crate::error::{Result, lock};
+use crate::error::{Reason, Result, lock};
 use crate::format::Manifest;
 use crate::meter::{Meter, now_ms};
+use crate::restore::Selection;
 use crate::store::Store;
 use crate::{backup, restore, retention};
 
@@ -73,12 +74,21 @@ fn perform(
     meter: &Meter,
 ) -> Result<String> {
     if task.verify.is_some() {
-        return restore::verify(store, &restore::select(store, Some(&task.backup), None)?, meter);
+        let selection = restore::select(store, Some(&task.backup), None)?;
+        let result = restore::verify(store, &selection, meter);
+        if let (Selection::Backup(manifest), Some(archive), Err(error)) =
+            (selection, archive, &result)
+            && error.reason == Reason::CorruptObject
+        {
+            let ids = manifest.shards.into_iter().map(|shard| shard.snapshot.id);
+            archive.with_catalog(|catalog| catalog.corrupt.extend(ids));
+        }
+        return result;
     }
     let manifest = backup::take(&agent.nodes, store, &task.backup, meter)?;
     if let Some(archive) = archive {
         archive.with_catalog(|catalog| {
-            manifest.shards.iter().for_each(|one| catalog.add_base(&one.snapshot))
+            manifest.shards.iter().for_each(|one| catalog.add_base(&one.snapshot));
         });
     }
     lock(&agent.state).backups.iter_mut().for_each(|backups| backups.extend([entry(&manifest)]));

@@ -19,20 +19,46 @@ const RETRY_MAX: Duration = Duration::from_secs(300);
 const CHEAP_RETRY_MAX: Duration = Duration::from_secs(10);
 
 pub(super) fn run(agent: &Agent, job: &Job) {
-    let may_open = |timeout| agent.wait(timeout, |given| given.open.then_some(())).is_some();
     agent.wait(Duration::MAX, |given| (given.load || given.open).then_some(()));
+    load(agent, job);
+    while let Some(keys) = agent.wait(Duration::MAX, |given| given.open.then_some(given.keys))
+        && let Err(error) = target::open(&agent.nodes, keys)
+    {
+        if error.reason == Reason::ContentMismatch {
+            agent.load.finish(Err(error));
+            lock(&agent.state).lag = None;
+            agent.wait(Duration::MAX, |given| given.load.then_some(()));
+            load(agent, job);
+        } else {
+            agent.note::<()>("open", Err(error));
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+    tracing::info!("The cluster is open to clients.");
+    lock(&agent.state).is_open = true;
+}
+
+fn load(agent: &Agent, job: &Job) {
+    let may_open = |timeout| agent.wait(timeout, |given| given.open.then_some(())).is_some();
     let mut delay = Duration::ZERO;
     while !may_open(delay) {
         let started = Instant::now();
-        let error = match attempt(agent, job) {
-            Ok(summary) => {
+        let loaded = Target::connect(&agent.nodes)
+            .and_then(|mut target| Ok((attempt(agent, job, &mut target)?, target.keys()?)));
+        let error = match loaded {
+            Ok((summary, keys)) => {
+                lock(&agent.state).loaded_keys = keys;
                 agent.load.finish(Ok(summary));
                 break;
             }
             Err(error) => error,
         };
-        // Leave nothing half done. If this fails, the next attempt does it.
-        let _ = Target::begin(&agent.nodes);
+        // Leave nothing half done, unless this may be the last copy of a source that is gone.
+        if !matches!(job, Job::Import(_))
+            || matches!(error.reason, Reason::TargetTooSmall | Reason::UnsupportedData)
+        {
+            let _ = Target::connect(&agent.nodes).and_then(|mut target| target.clear());
+        }
         let is_cheap = agent.load.read().bytes == 0 && started.elapsed() < CHEAP_RETRY_MAX;
         if lock(&agent.state).lag.take().is_some() && started.elapsed() > RETRY_MAX {
             delay = Duration::ZERO;
@@ -42,32 +68,26 @@ pub(super) fn run(agent: &Agent, job: &Job) {
         tracing::warn!("Failed to load the data; trying again in {delay:?}: {error}.");
         agent.load.update(|now| (now.failure, now.done, now.bytes) = (Some((&error).into()), 0, 0));
     }
-    may_open(Duration::MAX);
-    while agent.note("open", target::open(&agent.nodes)).is_none() {
-        std::thread::sleep(Duration::from_millis(200));
-    }
-    tracing::info!("The cluster is open to clients.");
-    lock(&agent.state).is_open = true;
 }
 
-fn attempt(agent: &Agent, job: &Job) -> Result<String> {
-    let (mut target, meter) = (Target::begin(&agent.nodes)?, &agent.load);
+fn attempt(agent: &Agent, job: &Job, target: &mut Target) -> Result<String> {
+    if let Job::Import(job) = job {
+        return import(agent, job, target);
+    }
+    target.clear()?;
+    let meter = &agent.load;
     let (keys, origin) = match job {
-        Job::Import(job) => return import(agent, job, &mut target),
         Job::Recovery(job) => {
             let store = restore::find_cluster(job)?;
             let selection = restore::select(&store, job.backup.as_deref(), job.target_ms)?;
-            (
-                restore::restore(&store, &selection, &mut target, meter, now_ms())?,
-                selection.to_string(),
-            )
+            (restore::restore(&store, &selection, target, meter, now_ms())?, selection.to_string())
         }
         Job::Files(location, paths) => {
             let keys =
-                restore::read_files(&Bucket::new(location)?, paths, &mut target, meter, now_ms())?;
+                restore::read_files(&Bucket::new(location)?, paths, target, meter, now_ms())?;
             (keys, "the RDB files".to_owned())
         }
-        Job::Backup(_) => return Reason::InvalidSettings.fail("this job loads nothing"),
+        _ => return Reason::InvalidSettings.fail("this job loads nothing"),
     };
     meter.update(|progress| "waiting for the replicas".clone_into(&mut progress.step));
     match target.finish()? {

@@ -15,6 +15,9 @@ const CLAIM_MS_MAX: i64 = 1000;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     pub(crate) chains: Vec<Chain>,
+    /// The IDs of the snapshots of backups whose verification has failed.
+    #[serde(default)]
+    pub(crate) corrupt: BTreeSet<String>,
 }
 
 /// Slots to take from a snapshot, or from the state that a chain reaches from it at some time.
@@ -81,7 +84,7 @@ impl Catalog {
         let mut events = Vec::new();
         for chain in &self.chains {
             events.extend(chain.changes.iter().map(|mark| mark.time_ms));
-            events.extend(chain.bases.first().map(|base| base.mark.time_ms));
+            events.extend(chain.usable_bases().next().map(|base| base.mark.time_ms));
             events.extend(chain.unmarked.iter().flat_map(|(from, to)| [*from, *to]));
             events.push(chain.last_ms());
         }

@@ -7,6 +7,7 @@
 //!
 //! Its state at time T is that just before its first mark with a time of T or later.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use holdfast_wire::log_mark::LogMark;
@@ -25,6 +26,9 @@ pub(crate) struct Chain {
     pub(crate) streams: Vec<(String, u64)>,
     pub(crate) end: u64,
     pub(crate) bases: Vec<Snapshot>,
+    /// The IDs of the bases that are damaged, or after which a segment is missing.
+    #[serde(default)]
+    pub(crate) unusable: BTreeSet<String>,
     /// The marks at which the slots or the epoch changed.
     pub(crate) changes: Vec<LogMark>,
     /// The times of two marks between which others are missing.
@@ -94,11 +98,15 @@ impl Chain {
         }
     }
 
+    pub(crate) fn usable_bases(&self) -> impl DoubleEndedIterator<Item = &Snapshot> {
+        self.bases.iter().filter(|base| !self.unusable.contains(&base.id))
+    }
+
     /// The base from which the state at this time can be reached.
     pub(super) fn base_for(&self, at_ms: i64) -> Option<&Snapshot> {
         let is_unmarked = self.unmarked.iter().any(|(from, to)| *from < at_ms && at_ms <= *to);
         let is_known = at_ms <= self.last_ms() && !is_unmarked;
-        self.bases.iter().rfind(|base| is_known && base.mark.time_ms < at_ms)
+        self.usable_bases().rfind(|base| is_known && base.mark.time_ms < at_ms)
     }
 
     /// The changes before this time, and the others.
@@ -108,7 +116,9 @@ impl Chain {
 
     /// Forgets what no time from `cutoff_ms` on needs.
     pub(super) fn trim(&mut self, cutoff_ms: i64) {
-        let Some(first) = self.bases.iter().rposition(|base| base.mark.time_ms < cutoff_ms) else {
+        let suffices =
+            |base: &Snapshot| base.mark.time_ms < cutoff_ms && !self.unusable.contains(&base.id);
+        let Some(first) = self.bases.iter().rposition(suffices) else {
             return;
         };
         let (offset, time_ms) =

@@ -7,7 +7,7 @@ use holdfast_wire::backup_agent::Cutover;
 use super::Import;
 use super::compare::is_same;
 use crate::error::{Reason, Result};
-use crate::meter::now_ms;
+use crate::meter::{date, now_ms};
 use crate::scratch::shown;
 use crate::target::Sink;
 
@@ -27,12 +27,11 @@ impl Import<'_> {
         if request.pause_seconds == 0 {
             return self.finish(request.full);
         }
-        let pause = ["CLIENT", "PAUSE", &format!("{}000", request.pause_seconds), "WRITE"];
-        let verdict =
-            match self.primaries.iter_mut().try_for_each(|one| one.server.call(&pause).map(drop)) {
-                Ok(()) => self.finish(request.full),
-                Err(error) => Ok(Err(format!("failed to pause the source: {error}"))),
-            };
+        let verdict = match self.pause(request.pause_seconds) {
+            Ok(()) => self.finish(request.full),
+            Err(error) => Ok(Err(format!("failed to pause the source: {error}"))),
+        };
+        self.paused = None;
         for primary in self.primaries.iter_mut().filter(|_| !matches!(verdict, Ok(Ok(_)))) {
             // The pause also ends by itself.
             let _ = primary.server.try_call(&["CLIENT", "UNPAUSE"]);
@@ -40,12 +39,21 @@ impl Import<'_> {
         verdict
     }
 
+    /// Starts or renews the pause of the source's writers.
+    pub(super) fn pause(&mut self, seconds: u32) -> Result {
+        self.paused = Some((seconds, Instant::now()));
+        let pause = ["CLIENT", "PAUSE", &format!("{seconds}000"), "WRITE"];
+        self.primaries.iter_mut().try_for_each(|one| one.server.call(&pause).map(drop))
+    }
+
     fn finish(&mut self, is_full: bool) -> Result<Verdict> {
         // Without writers, keys can only expire. So the target's count lies between these two.
         let keys_max = self.source_keys()?;
         let Some(writes) = self.drain(true)? else { return Ok(Err(BEHIND.to_owned())) };
         let (keys, keys_min, started) = (self.target.keys()?, self.source_keys()?, Instant::now());
-        let is_full = is_full || self.feeds.iter().any(|feed| !feed.is_reliable());
+        // The source also counts keys in other nodes' slots, and expired ones while it is paused.
+        let is_full =
+            is_full || keys < keys_min || self.feeds.iter().any(|feed| !feed.is_reliable());
         let compared = self.compare(is_full, writes)?;
         self.run_for(QUIET.saturating_sub(started.elapsed()))?;
         match self.drain(false)? {
@@ -57,9 +65,7 @@ impl Import<'_> {
             }
             Some(_) => drop(self.check()?),
         }
-        let suspects = self.primaries.iter_mut().filter(|_| keys < keys_min);
-        let strays: u64 = suspects.map(|one| one.stray_keys()).sum::<Result<_>>()?;
-        let counted = if (keys_min..=keys_max).contains(&(keys + strays)) {
+        let counted = if keys <= keys_max {
             compared
         } else {
             Err(format!("the source has {keys_min} keys and this cluster {keys}"))
@@ -71,7 +77,14 @@ impl Import<'_> {
         for (feed, primary) in self.feeds.iter().zip(&mut self.primaries) {
             feed.libraries(primary)?.iter().try_for_each(|source| self.target.library(source))?;
         }
-        Ok(Ok(format!("imported {} keys and compared {compared}", self.target.finish()?)))
+        let mut summary =
+            format!("imported {} keys and compared {compared}", self.target.finish()?);
+        if let Some((seconds, since)) = self.paused {
+            let until_ms =
+                now_ms() - since.elapsed().as_millis() as i64 + i64::from(seconds) * 1000;
+            summary += &format!("; the source accepts writes again at {}", date(until_ms));
+        }
+        Ok(Ok(summary))
     }
 
     fn source_keys(&mut self) -> Result<u64> {
@@ -110,11 +123,11 @@ impl Import<'_> {
                     match (original, copies.next().flatten()) {
                         (None, _) => {}
                         (Some(original), Some(copy)) if is_same(&original, &copy, now_ms()) => {
-                            equal += 1
+                            equal += 1;
                         }
                         _ => {
                             difference =
-                                Some(format!("the key {} differs from the source", shown(&[key])))
+                                Some(format!("the key {} differs from the source", shown(&[key])));
                         }
                     }
                     Ok(())

@@ -33,18 +33,23 @@ pub(super) struct Scan {
     is_reliable: bool,
 }
 
-impl Scan {
-    pub(super) fn start(source: &Source<'_>, primary: &mut Primary) -> Result<Self> {
-        // Managed services forbid CONFIG too.
-        let reply = primary.server.try_call(&["CONFIG", "GET", "notify-keyspace-events"])?;
-        let classes = reply.as_array().and_then(|pair| pair.get(1)).map(text);
-        if classes.as_ref().is_some_and(|classes| !classes.contains('E') || !classes.contains('A'))
-        {
-            return Reason::InvalidSettings.fail(format!(
+/// False if that is unknown.
+fn has_notifications(primary: &mut Primary) -> Result<bool> {
+    // Managed services forbid CONFIG too.
+    let reply = primary.server.try_call(&["CONFIG", "GET", "notify-keyspace-events"])?;
+    let classes = reply.as_array().and_then(|pair| pair.get(1)).map(text);
+    if classes.as_ref().is_some_and(|classes| !classes.contains('E') || !classes.contains('A')) {
+        return Reason::InvalidSettings.fail(format!(
                 "{} cannot be followed; allow PSYNC and REPLCONF, or set its notify-keyspace-events to EA",
                 primary.server.address
             ));
-        }
+    }
+    Ok(classes.is_some())
+}
+
+impl Scan {
+    pub(super) fn start(source: &Source<'_>, primary: &mut Primary) -> Result<Self> {
+        let is_reliable = has_notifications(primary)?;
         let mut events = source.connect(&primary.server.address)?;
         events.call(&["PSUBSCRIBE", "__keyevent@*"])?;
         let scan = Self {
@@ -55,7 +60,7 @@ impl Scan {
             streams: Keys::new(),
             unanswered_pings: 0,
             writes: 0,
-            is_reliable: classes.is_some(),
+            is_reliable,
         };
         scan.libraries(primary).map(|_| scan)
     }
@@ -115,7 +120,7 @@ impl Feed for Scan {
         if let Some(cursor) = &mut self.cursor {
             match primary.scan(cursor)? {
                 Some((db, keys)) => {
-                    meter.add(keys.len() as u64, self.copy(db, &keys, primary, target)?)
+                    meter.add(keys.len() as u64, self.copy(db, &keys, primary, target)?);
                 }
                 None => self.cursor = None,
             }
@@ -130,7 +135,8 @@ impl Feed for Scan {
         self.cursor.is_none()
     }
 
-    fn set_goal(&mut self, _: &mut Primary, is_final: bool) -> Result {
+    fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
+        self.is_reliable = self.is_reliable && has_notifications(primary)?;
         if self.unanswered_pings > 60 {
             return Err(self.events.error("the subscription is silent"));
         }

@@ -206,22 +206,11 @@ impl Primary {
         Ok(())
     }
 
-    /// The number of its keys in slots of other nodes, as a failed reshard leaves them.
-    pub(super) fn stray_keys(&mut self) -> Result<u64> {
-        let others = SlotSet::full().difference(&self.slots);
-        let mut requests = Vec::new();
-        for slot in others.iter() {
-            encode_into(&mut requests, &["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
-        }
-        self.server.write(&requests)?;
-        others
-            .iter()
-            .map(|_| Ok(self.server.success()?.as_integer().unwrap_or(0).unsigned_abs()))
-            .sum()
-    }
-
     pub(super) fn start_scan(&mut self) -> Result<Cursor> {
-        Ok(Cursor { databases: self.info()?.databases().into_keys().collect(), at: "0".to_owned() })
+        Ok(Cursor {
+            databases: self.info()?.databases().into_keys().rev().collect(),
+            at: "0".to_owned(),
+        })
     }
 
     /// The next keys and their database, or `None` at the end.

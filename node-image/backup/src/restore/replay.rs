@@ -7,7 +7,7 @@ use holdfast_store::rdb::Item;
 use super::read_snapshot;
 use crate::archive::{Chain, Piece, mark_in};
 use crate::error::{Reason, Result};
-use crate::format::{LOG, parse_segment_name, segment_name};
+use crate::format::{LOG, Snapshot, parse_segment_name, segment_name};
 use crate::meter::{Meter, date};
 use crate::mutant::Mutant;
 use crate::net::Requests;
@@ -68,6 +68,28 @@ fn load(scratch: &mut Scratch, item: Item) -> Result {
     }
 }
 
+/// Loads this base, or an earlier one if it is damaged.
+fn load_base<'a>(
+    store: &dyn Store,
+    mut base: &'a Snapshot,
+    chain: &'a Chain,
+    meter: &Meter,
+) -> Result<(&'a Snapshot, Scratch)> {
+    loop {
+        let mut scratch = Scratch::new(base.mark.time_ms)?;
+        let earlier = chain.bases.iter().take_while(|other| other.id != base.id).last();
+        match (read_snapshot(store, base, meter, |item| load(&mut scratch, item)), earlier) {
+            (Err(error), Some(earlier))
+                if matches!(error.reason, Reason::CorruptObject | Reason::MissingObject) =>
+            {
+                tracing::warn!("Starting from an earlier snapshot: {error}.");
+                base = earlier;
+            }
+            (result, _) => return result.map(|()| (base, scratch)),
+        }
+    }
+}
+
 pub(super) fn state_at(
     store: &dyn Store,
     piece: &Piece<'_>,
@@ -75,9 +97,9 @@ pub(super) fn state_at(
     until_ms: i64,
     meter: &Meter,
 ) -> Result<Scratch> {
-    let (base, mut scratch) = (piece.base, Scratch::new(until_ms)?);
+    let (base, mut scratch) = load_base(store, piece.base, chain, meter)?;
     let slices = slices(store, chain, base.offset)?;
-    read_snapshot(store, base, meter, |item| load(&mut scratch, item))?;
+
     let (mut requests, mut last, mut stop) = (Requests::default(), base.mark.clone(), None);
     let (mut rest, mut offset) = (slices.iter().cloned(), base.offset);
     let share = base.bytes as f64 / (until_ms - base.mark.time_ms) as f64;

@@ -212,7 +212,7 @@ impl Cluster {
                         Manifest { id, started_ms: *started_ms, completed_ms: self.now_ms, shards };
                     store.put(&name, to_document(&name, &manifest)?)?;
                     archive.with_catalog(|all| {
-                        collected.0.iter().for_each(|one| all.add_base(&one.snapshot))
+                        collected.0.iter().for_each(|one| all.add_base(&one.snapshot));
                     });
                     (self.backup, self.backups) = (None, self.backups + 1);
                 }

@@ -87,7 +87,7 @@ impl Store for Memory {
     fn list(&self, directory: &str, visit: &mut dyn FnMut(&str, i64)) -> Result {
         let is_inside = |name: &&String| name.starts_with(&format!("{directory}/"));
         self.step(|state| {
-            state.objects.keys().rev().filter(is_inside).for_each(|name| visit(name, 0))
+            state.objects.keys().rev().filter(is_inside).for_each(|name| visit(name, 0));
         })
     }
 

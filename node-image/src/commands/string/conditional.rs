@@ -124,8 +124,8 @@ impl Options {
 
 /// `MSETEX numkeys key value... [NX|XX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`: all of them, or none.
 pub(super) fn msetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    ctx.request_needs(Feature::Valkey9);
     const NUMKEYS: CommandError = CommandError::new("ERR invalid numkeys value or out of range");
+    ctx.request_needs(Feature::Valkey9);
     let number = parse_i64(args[1]).and_then(|number| i32::try_from(number).ok());
     let number = usize::try_from(number.unwrap_or(0)).unwrap_or(0);
     if number == 0 {

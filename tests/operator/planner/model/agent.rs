@@ -83,7 +83,7 @@ impl World {
         let agent = &mut self.agent;
         match step.clone() {
             BackupStep::Instruct(_, given) => {
-                agent.process.as_mut().ok_or("no agent")?.1.instructions = given
+                agent.process.as_mut().ok_or("no agent")?.1.instructions = given;
             }
             BackupStep::ReplaceAgent(..) => agent.process = None,
             BackupStep::Create(name) => {
@@ -92,7 +92,7 @@ impl World {
                 agent.objects.entry(name).or_insert(serde_json::from_value(object).unwrap());
             }
             BackupStep::Status(name, _, status) => {
-                agent.objects.get_mut(&name).ok_or("gone")?.status = Some(*status)
+                agent.objects.get_mut(&name).ok_or("gone")?.status = Some(*status);
             }
             BackupStep::Delete(name, _) => drop(agent.objects.remove(&name)),
         }

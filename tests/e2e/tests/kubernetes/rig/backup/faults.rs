@@ -141,3 +141,26 @@ fn a_standalone_cluster_with_tls_is_backed_up_from_its_replica_to_a_volume() {
     assert_eq!((content("copy"), 101), (original.clone(), original.len()));
     world.end();
 }
+
+#[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
+fn data_that_is_lost_before_the_cluster_opens_is_loaded_again() {
+    let world = World::on_rig("lost-load");
+    let s3 = S3::start(&world);
+    world.create("cache", &format!("{SMALL}\nbackup: {{destination: {}}}", location(s3.port)));
+    fill(&world, "cache", 100, VALUE);
+    plugin(&world, "backup cache").unwrap();
+    let (same, once) = (World { namespace: world.namespace.clone() }, std::sync::Once::new());
+    let store = location(s3.proxy(move |_| {
+        once.call_once(|| same.edit("copy", json!({"paused": true})));
+        None
+    }));
+    world
+        .apply(&manifest("copy", &format!("{SMALL}\nbootstrap: {{recovery: {{source: {store}}}}}")))
+        .unwrap();
+    world.wait_for_condition("copy", "Bootstrapped", "False Opening");
+    world.kill("copy-0-0");
+    world.change("copy", json!({"paused": false}));
+    assert_eq!(primaries(&world, "copy")[0].text("DBSIZE"), "100");
+    world.end();
+}

@@ -17,7 +17,7 @@ use super::{connect, delete, plugin, primaries};
 const PASSWORD: &str = "the-password-of-the-source";
 /// The rules that the manual gives.
 const USER: &str = "user importer on >the-password-of-the-source ~* &* +info +scan +type +dump +pexpiretime +pttl \
-                    +select +cluster|nodes +cluster|countkeysinslot +psync +replconf";
+                    +select +cluster|nodes +psync +replconf";
 const SCAN_RULES: &str = "-psync -replconf +psubscribe +ping +function|dump +config|get";
 
 struct Source {
@@ -189,7 +189,7 @@ fn what_cannot_be_imported_is_named_and_a_missed_flush_is_found() {
     let source = Source::start(&redis_8(), &format!("{USER} {SCAN_RULES} +client"));
     let (mut server, condition) = (source.connect(), || world.condition("copy", "Bootstrapped"));
     let mut send = |lines: &str| {
-        lines.split(';').for_each(|line| assert!(!server.text(line).starts_with('-')))
+        lines.split(';').for_each(|line| assert!(!server.text(line).starts_with('-')));
     };
     send("SET old 1;VADD vectors VALUES 1 1 a;SELECT 3;SET a 1");
     world.apply(&manifest("copy", &spec("shards: 1", source.port, ""))).unwrap();
@@ -208,7 +208,10 @@ fn what_cannot_be_imported_is_named_and_a_missed_flush_is_found() {
             .contains("the source has 1 keys and this cluster 2")
     );
     world.wait("the cutover succeeds", PATIENCE, || {
-        plugin(&world, "cutover copy --full --pause-source 5").ok()
+        // Some of these expire during the pause, when the source still counts them.
+        (1..300).for_each(|ms| send(&format!("SET brief{ms} 1 PX {ms}")));
+        let result = plugin(&world, "cutover copy --pause-source 5");
+        result.inspect_err(|why| assert!(why.contains("not following"), "{why}")).ok()
     });
     assert_eq!(primaries(&world, "copy")[0].text("KEYS *"), "[new]");
     world.end();
