@@ -12,6 +12,8 @@ use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
 use crate::facts::Observed;
+use crate::plan::{Plan, Step, WaitingFor};
+use crate::resources::Kind;
 use crate::validate::ValidatedCluster;
 
 const DATA_PRESENT: &str = "the volumes already have data, which is never overwritten. If it is \
@@ -22,6 +24,7 @@ const DATA_PRESENT: &str = "the volumes already have data, which is never overwr
 pub(super) fn advance(
     cluster: &ValidatedCluster,
     observed: &Observed,
+    plan: &Plan,
     difference: Option<&String>,
 ) -> (BootstrapStage, Judgement) {
     use BootstrapStage::{Completed, Loading, Opening, Pending};
@@ -33,7 +36,7 @@ pub(super) fn advance(
     let judgement = match (stage, facts.state()) {
         (Completed, _) => return done(),
         (Opening, Some(state)) if state.is_open => return done(),
-        // Data was lost since the load. The agent waits for this stage before it starts again.
+        // Data was lost or no longer fits. The agent waits for this stage before it starts again.
         (Opening, Some(State { load: Progress { failure: Some(failure), .. }, .. })) => {
             return (Loading, failed(failure));
         }
@@ -50,6 +53,9 @@ pub(super) fn advance(
         },
         (Loading, Some(state)) => match &state.load.failure {
             Some(failure) => failed(failure),
+            None if state.load.is_finished && is_reconfiguring(plan) => {
+                no("Loading", "waiting for the nodes to load their changed configuration")
+            }
             None if state.load.is_finished => return opening(),
             None if state.lag.is_some() => {
                 let name = &cluster.name;
@@ -64,6 +70,13 @@ pub(super) fn advance(
         },
     };
     (stage, judgement)
+}
+
+/// The agent checks that the data fits before it opens the nodes, so they need their `maxmemory`.
+fn is_reconfiguring(plan: &Plan) -> bool {
+    let is_config = |step: &Step| matches!(step, Step::Apply(one) if one.kind == Kind::ConfigMap);
+    plan.steps.iter().any(is_config)
+        || plan.waiting_on.iter().any(|wait| wait.reason == WaitingFor::MountedFiles)
 }
 
 fn missing_origin(cluster: &ValidatedCluster, observed: &Observed) -> Option<Judgement> {

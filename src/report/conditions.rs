@@ -65,7 +65,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
             .or_else(|| outcome.failed.iter().find(is_about_nodes).map(failure))
             .or_else(|| plan.steps.iter().find(is_pending).map(|step| format!("next: {step}")));
-        let bootstrap = super::bootstrap::advance(cluster, observed, difference.as_ref());
+        let bootstrap = super::bootstrap::advance(cluster, observed, plan, difference.as_ref());
         let (is_loaded, _, message) = &bootstrap.1;
         let difference = difference.or_else(|| (!is_loaded).then(|| message.clone()));
         Self { cluster, observed, plan, topology, memory, history, formed, difference, bootstrap }

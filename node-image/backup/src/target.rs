@@ -72,14 +72,14 @@ impl Primary {
         Ok(())
     }
 
-    /// The number of keys, if the node is still the same primary.
+    /// The number of keys, if they fit and the node is still the same primary.
     fn keys(&mut self) -> Result<u64> {
         let position = self.node.position()?;
         let own = self.node.shards("HOLDFAST")?.into_iter().find(|shard| shard.id == self.shard.id);
         let own = own
             .filter(|own| own.slots == self.shard.slots && position.stream == self.position.stream);
         self.shard = own.ok_or_else(|| self.node.error("the node's role or slots have changed"))?;
-        Ok(position.keys)
+        if position.is_full { Err(self.node.out_of_memory()) } else { Ok(position.keys) }
     }
 }
 
@@ -288,6 +288,12 @@ pub(crate) fn open(nodes: &Nodes, loaded_keys: u64) -> Result {
     if let Some(keys) = keys.filter(|keys| *keys < loaded_keys) {
         return Reason::ContentMismatch
             .fail(format!("only {keys} of the {loaded_keys} loaded keys are left; loading again"));
+    }
+    // `maxmemory` may have been lowered since the load. An open node would evict the excess.
+    if keys.is_some()
+        && let Some((node, _)) = primaries.iter().find(|(_, one)| one.is_full)
+    {
+        return Err(node.out_of_memory());
     }
     for (shard, (mut primary, position)) in shards.iter().zip(primaries) {
         primary.call(&["HOLDFAST", "LOAD-END"])?;

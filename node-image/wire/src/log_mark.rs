@@ -48,6 +48,8 @@ pub struct Position {
     pub keys: u64,
     /// `holdfast-bootstrap` is on.
     pub is_closed: bool,
+    /// Writes are refused for lack of memory.
+    pub is_full: bool,
 }
 
 /// Serializes a [`SlotSet`] as pairs of a first and a last slot.

@@ -24,7 +24,7 @@ pub(super) fn run(agent: &Agent, job: &Job) {
     while let Some(keys) = agent.wait(Duration::MAX, |given| given.open.then_some(given.keys))
         && let Err(error) = target::open(&agent.nodes, keys)
     {
-        if error.reason == Reason::ContentMismatch {
+        if matches!(error.reason, Reason::ContentMismatch | Reason::TargetTooSmall) {
             agent.load.finish(Err(error));
             lock(&agent.state).lag = None;
             agent.wait(Duration::MAX, |given| given.load.then_some(()));

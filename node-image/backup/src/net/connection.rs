@@ -125,12 +125,16 @@ impl Connection {
         match why.split(' ').next() {
             Some("NOAUTH" | "WRONGPASS" | "NOPERM") => Reason::AccessDenied
                 .fail(format!("{error}; check the user, its password and its ACL rules")),
-            Some("OOM") => Reason::TargetTooSmall.fail(format!(
-                "{} has reached maxmemory; raise spec.maxMemory, the memory limit or spec.shards",
-                self.address
-            )),
+            Some("OOM") => Err(self.out_of_memory()),
             _ => Err(error),
         }
+    }
+
+    pub(crate) fn out_of_memory(&self) -> Error {
+        Reason::TargetTooSmall.error(format!(
+            "{} has reached maxmemory; raise spec.maxMemory, the memory limit or spec.shards",
+            self.address
+        ))
     }
 
     fn reply(&mut self) -> Result<Value> {

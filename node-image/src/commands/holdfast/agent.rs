@@ -29,6 +29,7 @@ pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
         max_memory_bytes: core.memory.limit as u64,
         keys: core.store.total_len() as u64,
         is_closed: config.yes(Name::HoldfastBootstrap),
+        is_full: core.memory.limit > 0 && core.memory.is_short,
     };
     ctx.reply.bulk_str(&serde_json::json!(position).to_string());
     DONE

@@ -142,14 +142,11 @@ fn a_standalone_cluster_with_tls_is_backed_up_from_its_replica_to_a_volume() {
     world.end();
 }
 
-#[test]
-#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
-fn data_that_is_lost_before_the_cluster_opens_is_loaded_again() {
-    let world = World::on_rig("lost-load");
-    let s3 = S3::start(&world);
+/// Restores 100 keys into `copy`, and leaves it paused just before it opens.
+fn load_and_pause(world: &World, s3: &S3) {
     world.create("cache", &format!("{SMALL}\nbackup: {{destination: {}}}", location(s3.port)));
-    fill(&world, "cache", 100, VALUE);
-    plugin(&world, "backup cache").unwrap();
+    fill(world, "cache", 100, VALUE);
+    plugin(world, "backup cache").unwrap();
     let (same, once) = (World { namespace: world.namespace.clone() }, std::sync::Once::new());
     let store = location(s3.proxy(move |_| {
         once.call_once(|| same.edit("copy", json!({"paused": true})));
@@ -159,6 +156,30 @@ fn data_that_is_lost_before_the_cluster_opens_is_loaded_again() {
         .apply(&manifest("copy", &format!("{SMALL}\nbootstrap: {{recovery: {{source: {store}}}}}")))
         .unwrap();
     world.wait_for_condition("copy", "Bootstrapped", "False Opening");
+}
+
+#[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
+fn data_that_no_longer_fits_keeps_the_cluster_closed() {
+    let world = World::on_rig("shrunk-load");
+    let s3 = S3::start(&world);
+    load_and_pause(&world, &s3);
+    let mut node = primaries(&world, "copy").remove(0);
+    assert_eq!(node.text("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru"), "OK");
+    world.edit("copy", json!({"paused": false}));
+    world.wait_for_condition("copy", "Bootstrapped", "False TargetTooSmall");
+    assert!(node.text("GET a").starts_with("-LOADING"));
+    world.change("copy", json!({"maxMemory": "64Mi"}));
+    assert_eq!(node.text("DBSIZE"), "100");
+    world.end();
+}
+
+#[test]
+#[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
+fn data_that_is_lost_before_the_cluster_opens_is_loaded_again() {
+    let world = World::on_rig("lost-load");
+    let s3 = S3::start(&world);
+    load_and_pause(&world, &s3);
     world.kill("copy-0-0");
     world.change("copy", json!({"paused": false}));
     assert_eq!(primaries(&world, "copy")[0].text("DBSIZE"), "100");
