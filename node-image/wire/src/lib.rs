@@ -6,6 +6,7 @@
 pub mod backup_agent;
 pub mod bus;
 pub mod crc16;
+pub mod durability;
 #[deny(clippy::indexing_slicing)]
 pub mod id;
 pub mod log_mark;

@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::durability::DurabilityState;
 use crate::slot_sizes::SlotSizes;
 use crate::tls_stage::TlsStage;
 use crate::trust::TrustState;
@@ -145,6 +146,9 @@ pub struct NodeState {
     /// Who votes in its view; absent from nodes that do not support arbiters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub voting: Option<VotingState>,
+    /// Absent from nodes that have no durable mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub durability: Option<DurabilityState>,
     /// All nodes that this node knows, except itself, arbiters and nodes in handshake.
     pub peers: Vec<PeerState>,
 }
