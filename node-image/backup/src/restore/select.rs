@@ -90,10 +90,12 @@ pub(crate) fn select(
 ) -> Result<Selection> {
     let catalog = || store.document::<Catalog>(CATALOG).map(Option::unwrap_or_default);
     if let Some(at_ms) = target_ms {
-        // The time may be before the damage. If it is not, the error names the object.
-        let mut catalog = catalog()?;
-        catalog.chains.iter_mut().for_each(|chain| chain.unusable.clear());
-        return Ok(Selection::Time(catalog, at_ms - at_ms.rem_euclid(1000)));
+        let (mut catalog, at_ms) = (catalog()?, at_ms - at_ms.rem_euclid(1000));
+        if catalog.plan(at_ms).is_none() {
+            // The time may be before the damage. If it is not, the error names the object.
+            catalog.chains.iter_mut().for_each(|chain| chain.unusable.clear());
+        }
+        return Ok(Selection::Time(catalog, at_ms));
     }
     let all = store.backup_ids()?;
     let is_meant = |id: &&String| {
