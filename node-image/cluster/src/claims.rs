@@ -65,6 +65,7 @@ impl Node {
         if node == self.id {
             return;
         }
+        self.defend_slots(node, config_epoch, slots);
         let ticket = self.next_ticket();
         let Some(peer) = self.peers.get_mut(&node) else { return };
         if peer.config_epoch >= config_epoch {
@@ -103,6 +104,7 @@ impl Node {
         let importing = self.importing.keys().filter(|_| self.is_primary());
         let importing: SlotSet = importing.copied().collect();
         let wanted = claimed.difference(&self.slots.of(claimer)).difference(&importing);
+        let wanted = wanted.difference(&self.defend_slots(claimer, epoch, &wanted));
         if wanted.is_empty() {
             return;
         }
@@ -131,6 +133,10 @@ impl Node {
             peer.owner_by = ticket;
         }
         for loser in losers {
+            // Its successor claims the recorded slots, which may be fewer.
+            if self.share_record(loser, claimer) {
+                self.slots.clear(loser);
+            }
             if newcomer && !self.slots.has_slots(loser) {
                 self.lease_passes(loser, claimer);
                 self.inherit_wish_for_replicas(loser, claimer);
@@ -167,7 +173,8 @@ impl Node {
     ) {
         let all_gone = !self.slots.has_slots(shard_primary);
         // Another shard's primary may own exactly these slots too, at the end of its drain.
-        let replaced = claimed.len() == lost.len() && self.is_in_our_shard(claimer, true);
+        let replaced = claimed.len() == lost.len() && self.is_in_our_shard(claimer, true)
+            || self.share_record(claimer, self.id);
         if self.config.is(Mutant::KeepsItsSlots) && self.is_primary() {
             self.slots.assign(lost, self.id);
             return;
@@ -179,7 +186,8 @@ impl Node {
             let packet = self.update_about(claimer);
             self.send_to(&links, &packet, None);
         }
-        if all_gone && (self.config.allow_replica_migration || replaced) {
+        let may_move = self.config.allow_replica_migration && !self.holds_recorded_slots();
+        if all_gone && (may_move || replaced) {
             self.log(
                 LogLevel::Notice,
                 format!(

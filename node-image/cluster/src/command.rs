@@ -82,6 +82,8 @@ pub enum ClusterCommand {
     Adopt(ClusterId),
     /// `HOLDFAST SUPERSEDE id`: a primary overrides any claim that a stopped node may have.
     Supersede(NodeId),
+    /// `HOLDFAST ACCEPT-LOSS`: becomes the primary and the only in-sync copy, without a vote.
+    AcceptLoss,
     /// `HOLDFAST VOTERS`: begins a change of the voters to these arbiters, or to the primaries.
     Voters(Option<[NodeId; holdfast_wire::voters::ARBITERS]>),
     /// `REPLICATE id`.

@@ -93,6 +93,10 @@ pub struct Config {
     /// `holdfast-silence-ms`: the silence after which Holdfast voters suspect each other. With 0,
     /// only the node timeout applies.
     pub silence_ms: u64,
+    /// `holdfast-durability` is `sync`.
+    pub is_durable: bool,
+    /// `holdfast-min-copies`.
+    pub min_copies: usize,
     /// Client ports as announced.
     pub ports: Ports,
     /// `tls-cluster`: the bus uses TLS, and packets list the TLS port first.
@@ -145,6 +149,8 @@ impl Default for Config {
             node_timeout_ms: 15_000,
             lease_ms: 400,
             silence_ms: 600,
+            is_durable: false,
+            min_copies: 1,
             ports: Ports { plain: 6379, tls: 0 },
             tls_cluster: false,
             tls_replication: false,

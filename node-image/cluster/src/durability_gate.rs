@@ -57,6 +57,7 @@ impl Node {
 
     /// Assigns its ticket to a claim made in this turn. Without a ticket, opens the gate.
     fn settle_gate(&mut self, ticket: Option<Ticket>) {
+        let ticket = ticket.or(self.has_unrecorded_slots().then_some(self.ticket));
         match (&mut self.told, ticket) {
             (Some(told), Some(_)) if told.until.is_none() => told.until = ticket,
             (Some(told), None) if told.until.is_none() => self.told = None,
@@ -102,6 +103,9 @@ impl Node {
     pub(crate) fn persisted(&mut self, ticket: Ticket) {
         self.durable = self.durable.max(ticket);
         self.disk_failed = None;
+        if self.has_unrecorded_slots() {
+            return;
+        }
         let is_open = |told: &mut Announced| told.until.is_some_and(|until| until <= self.durable);
         if let Some(told) = self.told.take_if(is_open) {
             self.reroute = true;

@@ -108,10 +108,16 @@ impl Node {
     fn cause(&self) -> Option<Reason> {
         let id = self.primary?;
         let primary = self.peers.get(&id)?;
-        if !self.slots.has_slots(id) || self.disk_failed.is_some() {
+        let is_needed = self.slots.has_slots(id) || self.record().is_some();
+        if !is_needed || self.disk_failed.is_some() {
             return None;
         }
-        match (primary.failed(), primary.lame && primary.kind == Kind::Ours) {
+        let cannot_serve = primary.lame && primary.kind == Kind::Ours
+            || self.is_outside_set(id)
+            || self
+                .record()
+                .is_some_and(|one| one.primary == self.id && primary.primary == Some(self.id));
+        match (primary.failed(), cannot_serve) {
             _ if self.manual.can_start => Some(Reason::Manual),
             (_, true) => Some(Reason::Lame),
             (true, false) => Some(Reason::Failed),
@@ -140,11 +146,17 @@ impl Node {
 
     /// Why this node must not fail over automatically; empty if it may.
     fn excuse(&self, reason: Reason) -> &'static str {
+        if let Some(excuse) = self.reason_not_to_promote(reason == Reason::Manual) {
+            return excuse;
+        }
         if reason == Reason::Manual {
             return "";
         }
         if self.config.replica_no_failover {
             return "cluster-replica-no-failover is set";
+        }
+        if self.is_member() {
+            return "";
         }
         if self.copy().is_none() {
             let stands = self.config.is(Mutant::StandsWithoutCopy);
@@ -184,6 +196,7 @@ impl Node {
                 && peer.is_replica
                 && !peer.failed()
                 && !peer.no_failover
+                && !self.is_outside_set(**id)
                 && (peer.offset > own || drawn(**id, peer))
         });
         better.count() as u64
@@ -286,13 +299,16 @@ impl Node {
         let has_won = self.has_won();
         let (now, durable) = (self.now, self.durable);
         let asks_once = self.config.is(Mutant::NeverAsksAgain);
-        let retry_ms = if self.own_voters() {
+        let is_confirmed = self.is_confirmed() || self.config.is(Mutant::WinsOnStaleRecord);
+        let retry_ms = if has_won {
+            FAST_RETRY_MS_MAX
+        } else if self.own_voters() {
             self.election.retry_ms()
         } else {
             (self.config.node_timeout_ms * 4).max(4000)
         };
         let Some(asked) = &mut self.election.asked else { return };
-        if has_won {
+        if has_won && is_confirmed {
             let epoch = asked.epoch;
             self.win(epoch);
             return;
@@ -333,7 +349,7 @@ impl Node {
         }
     }
 
-    fn has_won(&self) -> bool {
+    pub(crate) fn has_won(&self) -> bool {
         let spared = usize::from(self.config.is(Mutant::WinsWithoutMajority));
         let asked = self.election.asked.as_ref();
         asked.is_some_and(|asked| self.votes_missing(&asked.votes.iter().copied()) <= spared)
@@ -364,6 +380,7 @@ impl Node {
         let slots = self.slots.of(old);
         self.forget_primary();
         self.slots.assign(&slots, self.id);
+        self.adopt_recorded_slots(true);
         self.begin_own_reign();
         self.enter_lease(old, elected);
         self.migrate_to |= self.peers.values().any(|peer| peer.primary == Some(old));

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use holdfast_wire::id::{BootId, NodeId};
 
 use crate::command::ClusterCommand;
+use crate::commit::CommitReport;
 use crate::config::{ClientListener, Config};
 use crate::replica_data::DataCopy;
 
@@ -81,6 +82,8 @@ pub struct ReplicationFacts {
     pub copy: Option<DataCopy>,
     /// Primary: replicas that are connected and in sync, with the offset that they acknowledged.
     pub synced_replicas: Vec<(NodeId, u64)>,
+    /// The state of durable mode.
+    pub commit: CommitReport,
 }
 
 /// The facts about the keyspace and the client that are needed to validate a command.
@@ -165,7 +168,7 @@ pub enum Event {
     /// The data has been loaded. Sent once, before or after the first packets. Until then the node
     /// does not count as restarted without data.
     Booted {
-        /// The durable mark says that this node held data.
+        /// The durable mark says that this node held data that its files no longer have.
         has_data_mark: bool,
         /// Keys after loading.
         keys: u64,

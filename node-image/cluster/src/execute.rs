@@ -24,11 +24,12 @@ impl Node {
         self.answer_after(token, result, None);
     }
 
-    fn answer_after(&mut self, token: Token, result: Outcome, after: Option<Ticket>) {
+    pub(crate) fn answer_after(&mut self, token: Token, result: Outcome, after: Option<Ticket>) {
         self.out.answers.push(Answer { token, result, after });
     }
 
     pub(crate) fn command(&mut self, token: Token, command: ClusterCommand, facts: CommandFacts) {
+        let Some(command) = self.durable_command(token, command, facts) else { return };
         match command {
             ClusterCommand::Failover(kind) => return self.fail_over(token, kind),
             ClusterCommand::AskOutcome { target, owner, slots } => {
@@ -44,7 +45,7 @@ impl Node {
         self.answer_after(token, result, after);
     }
 
-    fn execute(&mut self, command: ClusterCommand, facts: CommandFacts) -> Outcome {
+    pub(crate) fn execute(&mut self, command: ClusterCommand, facts: CommandFacts) -> Outcome {
         match command {
             ClusterCommand::AddSlots(_)
             | ClusterCommand::SetSlots { .. }
@@ -59,6 +60,7 @@ impl Node {
                 self.start_handshake(ip, port, bus_port, true, false);
                 Ok(Reply::Ok)
             }
+            ClusterCommand::AcceptLoss => self.accept_loss(),
             ClusterCommand::Supersede(id) => self.supersede(id),
             ClusterCommand::Forget(id) => self.forget(id),
             ClusterCommand::AddSlots(slots) => self.add_slots(&slots),

@@ -18,7 +18,7 @@ const FORGET_MS: u64 = 60_000;
 const FORGET_MS_MAX: u64 = 3_600_000;
 
 /// More epochs than several days of failed elections use up.
-const UNHEARD_EPOCHS: u64 = 1 << 20;
+pub(crate) const UNHEARD_EPOCHS: u64 = 1 << 20;
 
 impl Node {
     /// `CLUSTER FORGET`.

@@ -5,7 +5,7 @@
 //! sender's state in the header, and last the body.
 
 use holdfast_wire::bus::{Body, Header, Heartbeat, Packet, decode, flags, frame_type};
-use holdfast_wire::bus::{lease, light, outcome};
+use holdfast_wire::bus::{in_sync, lease, light, outcome};
 use holdfast_wire::id::NodeId;
 
 use crate::event::LinkId;
@@ -32,6 +32,10 @@ impl Node {
         }
         if outcome::is_outcome(frame) {
             self.outcome_packet(link, frame);
+            return;
+        }
+        if in_sync::is_in_sync(frame) {
+            self.in_sync_packet(link, frame);
             return;
         }
         if light::is_light(frame) {

@@ -116,6 +116,8 @@ pub(crate) struct Leases {
     /// When this incarnation became a voter.
     voter_since: Option<Millis>,
     pub(crate) shown: Lease,
+    /// What the data side was given. Durable mode may withhold a lease.
+    pub(crate) usable: Lease,
 }
 
 impl Leases {
@@ -213,9 +215,10 @@ impl Node {
     }
 
     fn show_lease(&mut self, lease: Lease) {
-        if self.leases.shown != lease {
-            self.leases.shown = lease;
-            self.out.lease = Some(lease);
+        let before = std::mem::replace(&mut self.leases.shown, lease);
+        let usable = self.usable_lease(before, lease);
+        if std::mem::replace(&mut self.leases.usable, usable) != usable {
+            self.out.lease = Some(usable);
         }
     }
 
@@ -407,7 +410,7 @@ impl Node {
     /// successor will have all earlier writes, so replies that wait for the disk or the client may
     /// still be sent until the old lease expires. No other node can be elected sooner.
     pub(crate) fn release_lease(&mut self) {
-        if let Lease::Until(until) = self.leases.shown {
+        if let Lease::Until(until) = self.leases.usable {
             self.leases.parting = until.min(self.manual.ends.unwrap_or(until));
             self.tell_voters(Step::Release, &self.other_voters());
             self.forget_grants();

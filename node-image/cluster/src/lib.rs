@@ -25,6 +25,7 @@ mod claims;
 mod client_ports;
 #[deny(clippy::indexing_slicing)]
 pub mod command;
+pub mod commit;
 mod compat;
 pub mod config;
 pub mod counters;
@@ -42,6 +43,7 @@ mod handshake;
 mod harness;
 mod health;
 mod heartbeat;
+mod in_sync;
 mod inbox;
 mod incarnations;
 pub mod lease;

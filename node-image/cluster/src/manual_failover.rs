@@ -35,6 +35,9 @@ const NOT_IN_SYNC: &str = "ERR This replica is not in sync with its master, so a
 const NO_COPY: &str = "ERR This replica has no copy of its shard's data yet; try again once its \
                        master_link_status is up, or use CLUSTER FAILOVER TAKEOVER if the master \
                        and its data are permanently lost";
+const NOT_A_MEMBER: &str = "ERR This replica is not in the in-sync set, so a failover could lose \
+                            acknowledged writes; wait for an in-sync copy, or give the writes up \
+                            with HOLDFAST ACCEPT-LOSS";
 
 /// A manual failover in progress, on either side.
 #[derive(Debug, Clone, Default)]
@@ -73,7 +76,14 @@ impl Node {
         };
         let reachable = !primary.failed() && primary.link.is_some();
         let serves = primary.well() && !primary.lame && self.link_of(id).is_some();
+        if self.reason_not_to_promote(kind == FailoverKind::Graceful).is_some() {
+            return Err(NOT_A_MEMBER);
+        }
+        // Only the voters can tell a member that it still is one.
+        let needs_votes = self.is_member() && kind == FailoverKind::Takeover;
+        let kind = if needs_votes { FailoverKind::Force } else { kind };
         match kind {
+            FailoverKind::Force if self.is_member() => {}
             FailoverKind::Graceful if !reachable => {
                 return Err("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE");
             }
@@ -136,7 +146,8 @@ impl Node {
     pub(crate) fn manual_failover_asked(&mut self, replica: NodeId) {
         let follows = self.peers.get(&replica).is_some_and(|peer| peer.primary == Some(self.id));
         // A successor's epoch would beat the claim of a migration target that may claim now.
-        if !self.is_primary() || !follows || self.must_keep_epoch() {
+        if !self.is_primary() || !follows || self.must_keep_epoch() || self.is_outside_set(replica)
+        {
             return;
         }
         self.manual = ManualFailover {
@@ -253,7 +264,7 @@ impl Node {
             .synced_replicas
             .iter()
             .filter(|(id, _)| self.possible_heirs().any(|heir| heir == *id))
-            .filter(|(id, _)| self.link_of(*id).is_some())
+            .filter(|(id, _)| self.link_of(*id).is_some() && !self.is_outside_set(*id))
             // A replica that ignored the previous request goes last.
             .max_by_key(|(id, offset)| (Some(*id) != before.map(|(id, _)| id), *offset))
             .map(|(id, _)| *id);

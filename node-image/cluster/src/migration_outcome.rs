@@ -46,6 +46,11 @@ impl Outcomes {
         self.void.intersects(slots)
     }
 
+    /// No import of these slots that has begun may end in a claim.
+    pub(crate) fn renounce(&mut self, slots: &SlotSet) {
+        self.void = self.void.union(slots);
+    }
+
     /// A new import of these slots starts, so earlier promises not to claim them no longer apply.
     pub(crate) fn begin_anew(&mut self, slots: &SlotSet) {
         self.void = self.void.difference(slots);
@@ -61,8 +66,9 @@ impl Node {
         owner: NodeId,
         slots: SlotSet,
     ) {
-        let is_ours = self.peers.get(&target).is_some_and(|peer| peer.kind == Kind::Ours);
-        let Some(link) = self.link_of(target).filter(|_| is_ours) else {
+        let is_ours = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.kind == Kind::Ours);
+        let source = self.outcome_source(target).filter(is_ours);
+        let Some(link) = source.and_then(|id| self.link_of(id)) else {
             self.answer(
                 token,
                 Err("ERR the migration target cannot be reached on the cluster bus".to_owned()),
@@ -76,7 +82,7 @@ impl Node {
         self.send_outcome(link, &question);
     }
 
-    fn send_outcome(&mut self, link: LinkId, packet: &Outcome) {
+    pub(crate) fn send_outcome(&mut self, link: LinkId, packet: &Outcome) {
         self.out.send.push(Send { link, frame: outcome::encode(packet).into(), after: None });
     }
 
@@ -90,6 +96,7 @@ impl Node {
             return;
         }
         let result = match packet.step {
+            Step::Ask if self.record().is_some() => return self.defer_outcome(link, packet),
             Step::Ask => {
                 let step = if self.gives_up(packet.owner, &packet.slots) {
                     Step::Void
@@ -114,7 +121,7 @@ impl Node {
     fn gives_up(&mut self, owner: NodeId, slots: &SlotSet) -> bool {
         let is_theirs = owner != self.id && slots.is_subset(&self.slots.of(owner));
         if is_theirs {
-            self.outcomes.void = self.outcomes.void.union(slots);
+            self.outcomes.renounce(slots);
         }
         is_theirs || self.config.is(Mutant::DeniesItsClaim)
     }

@@ -61,6 +61,48 @@ pub enum Mutant {
     KeepsVotesOfRetiredEpoch,
     /// Grants a lease to a successor whose claim is not on its disk.
     GrantsBeforePersist,
+    /// Commits without its own fsync.
+    CommitsBeforeFsync,
+    /// Commits without a member that is disconnected.
+    SkipsAbsentMember,
+    /// Counts the log that it restarts or is promoted with as committed.
+    TrustsRecoveredTail,
+    /// Serves in durable mode without a lease.
+    ReadsWithoutLease,
+    /// Stops waiting for a member before the record without it is agreed.
+    DropsBeforeAgreement,
+    /// Adds a replica to the in-sync set without waiting for it first.
+    JoinsWithoutWaiting,
+    /// Commits with fewer copies than configured.
+    IgnoresMinCopies,
+    /// Becomes primary by its own copy of the record, without a new one.
+    WinsOnStaleRecord,
+    /// Agrees on a record with one witness less than the majority.
+    AgreesWithoutMajority,
+    /// Proposes its own record although another may have been agreed.
+    IgnoresEarlierProposal,
+    /// Answers a proposal before its vote is durable.
+    AcceptsBeforePersist,
+    /// Cannot agree among the members alone.
+    NeedsLostWitnesses,
+    /// Keeps its witnesses when the voters change.
+    KeepsOldWitnesses,
+    /// Keeps its copy ID after it restarts without its data.
+    StaysMemberWithoutData,
+    /// Takes a full sync while it has a copy ID.
+    ResyncsAsMember,
+    /// Discards its copy ID for a full sync while the record still lists it.
+    LeavesUnasked,
+    /// Acknowledges to a primary that its record does not name.
+    AcknowledgesAnyPrimary,
+    /// Serves imported slots before its record has them.
+    ServesUnrecordedSlots,
+    /// Takes its slots from gossip instead of the record when it is promoted.
+    IgnoresRecordedSlots,
+    /// Serves slots that its predecessor allowed another shard to claim.
+    ForgetsHandoffs,
+    /// Gives up recorded slots to a claim that no record supports.
+    YieldsToAnyClaim,
 }
 
 impl Mutant {
@@ -97,6 +139,31 @@ impl Mutant {
         Self::ForgetsAbsentNodes,
         Self::KeepsVotesOfRetiredEpoch,
         Self::GrantsBeforePersist,
+    ];
+
+    /// The mutants of durable mode.
+    pub const OF_DURABLE_MODE: [Self; 21] = [
+        Self::CommitsBeforeFsync,
+        Self::SkipsAbsentMember,
+        Self::TrustsRecoveredTail,
+        Self::ReadsWithoutLease,
+        Self::DropsBeforeAgreement,
+        Self::JoinsWithoutWaiting,
+        Self::IgnoresMinCopies,
+        Self::WinsOnStaleRecord,
+        Self::AgreesWithoutMajority,
+        Self::IgnoresEarlierProposal,
+        Self::AcceptsBeforePersist,
+        Self::NeedsLostWitnesses,
+        Self::KeepsOldWitnesses,
+        Self::StaysMemberWithoutData,
+        Self::ResyncsAsMember,
+        Self::LeavesUnasked,
+        Self::AcknowledgesAnyPrimary,
+        Self::ServesUnrecordedSlots,
+        Self::IgnoresRecordedSlots,
+        Self::ForgetsHandoffs,
+        Self::YieldsToAnyClaim,
     ];
 }
 

@@ -24,6 +24,7 @@ use crate::event::{Event, LinkId, Millis, ReplicationFacts, Ticket};
 use crate::failure::Suspicions;
 use crate::failure_detector::{MembershipGrowth, ProbeClock};
 use crate::health::Health;
+use crate::in_sync::InSync;
 use crate::lease::Leases;
 use crate::manual_failover::{ManualFailover, Shutdown};
 use crate::migration_outcome::Outcomes;
@@ -94,6 +95,7 @@ pub struct Node {
     pub(crate) health: Health,
     pub(crate) leases: Leases,
     pub(crate) electorate: Electorate,
+    pub(crate) in_sync: InSync,
     pub(crate) election: Election,
     pub(crate) manual: ManualFailover,
     pub(crate) leaving: Option<Shutdown>,
@@ -172,6 +174,7 @@ impl Node {
             health: Health::default(),
             leases: Leases::of(saved.entering),
             electorate: Electorate::of(saved.voters),
+            in_sync: saved.in_sync,
             election: Election::default(),
             manual: ManualFailover::default(),
             leaving: None,
@@ -320,6 +323,7 @@ impl Node {
             self.reroute = true;
         }
         self.step_manual_failover();
+        self.step_in_sync();
         self.step_election();
         self.step_leaving();
         self.step_voters();
@@ -339,7 +343,9 @@ impl Node {
             if std::mem::take(&mut self.reroute) {
                 self.publish_routing();
             }
+            self.out.inherited_handoffs = self.take_inherited_handoffs();
         }
+        self.publish_commit_rules();
     }
 
     fn publish_role(&mut self) {
@@ -374,7 +380,8 @@ impl Node {
 
     fn wake_at(&self) -> Millis {
         let leaving = self.leaving.as_ref().map(|leaving| leaving.deadline);
-        [self.election.wake_at(), self.manual.ends, leaving, self.next_ask()]
+        let proposal = Some(self.in_sync.wake_at());
+        [self.election.wake_at(), self.manual.ends, leaving, proposal, self.next_ask()]
             .into_iter()
             .flatten()
             .filter(|moment| *moment > self.now)
@@ -427,6 +434,7 @@ impl Node {
     }
 
     fn booted(&mut self, has_data_mark: bool, keys: u64) {
+        self.on_data_loaded(has_data_mark);
         let owns = self.is_primary() && self.slots.has_slots(self.id);
         if owns && has_data_mark && keys == 0 && !self.config.is(Mutant::NeverLame) {
             self.lame = true;

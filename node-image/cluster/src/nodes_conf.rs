@@ -10,7 +10,8 @@
 //!
 //! The cluster id identifies the cluster that the volume belongs to (`foreign_volume.rs`). The
 //! edition increases with each saved text, which tells the newer of two copies. With arbiters there
-//! is a variable `voters`, and their addresses end in `,arbiter=yes`.
+//! is a variable `voters`, and their addresses end in `,arbiter=yes`. Durable mode adds
+//! `copy:<shard>` and, for each shard, `inSync:<shard>` (`in_sync.rs`).
 //!
 //! Volatile fields (timestamps, PFAIL flags, link states) are written as constants. Equal state
 //! then gives equal text, and redundant writes can be skipped. Unknown fields are ignored. A
@@ -25,6 +26,7 @@ use holdfast_wire::slot::{Slot, SlotSet};
 use holdfast_wire::voters::Voters;
 
 use crate::event::{Millis, Ticket};
+use crate::in_sync::InSync;
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ownership::Ownership;
@@ -57,6 +59,7 @@ pub(crate) struct Saved {
     pub(crate) importing: BTreeMap<Slot, NodeId>,
     pub(crate) transit: Transit,
     pub(crate) voters: Voters,
+    pub(crate) in_sync: InSync,
     /// It replaced its primary and had no lease since.
     pub(crate) entering: bool,
     /// It was moved to another shard and has no copy of that shard's data yet.
@@ -116,6 +119,7 @@ pub(crate) fn print(node: &Node) -> String {
     if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
         text += &format!(" voters {}", node.voters());
     }
+    node.in_sync.print(&mut text);
     text += &node.cluster.map(|id| format!(" clusterId {id}")).unwrap_or_default();
     text
 }
@@ -197,7 +201,7 @@ pub(crate) fn read(text: &str) -> Result<Saved, Error> {
 fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str> {
     for pair in words.chunks(2) {
         let [name, value] = pair else { return Err("a variable has no value") };
-        if saved.transit.read(name, value)? {
+        if saved.transit.read(name, value)? || saved.in_sync.read(name, value)? {
             continue;
         }
         if *name == "clusterId" {

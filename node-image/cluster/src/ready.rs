@@ -3,6 +3,7 @@
 //! Every field may be empty. The caller handles them in field order: persistence, then links, then
 //! messages.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -10,9 +11,11 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
 use crate::command::Reply;
+use crate::commit::CommitRules;
 use crate::event::{LinkId, Millis, Ticket, Token};
 use crate::lease::Lease;
 use crate::route::SlotMap;
+use crate::transit::Leaving;
 
 #[doc(hidden)]
 pub use crate::compat::HandOver;
@@ -39,6 +42,11 @@ pub struct Ready {
     pub role: Option<RoleChange>,
     /// Whether writes may be acknowledged, and until when.
     pub lease: Option<Lease>,
+    /// Slots that an earlier primary allowed these nodes to claim. They must not be served until
+    /// the outcome is known.
+    pub inherited_handoffs: BTreeMap<NodeId, Leaving>,
+    /// New rules for [`crate::commit::Commit`].
+    pub commit_rules: Option<CommitRules>,
     /// Keys in these slots now belong to others and must be deleted here.
     pub drop_slots: Option<SlotSet>,
     /// Stop or allow writes.

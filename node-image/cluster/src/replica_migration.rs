@@ -56,6 +56,7 @@ impl Node {
         let Some(primary) = self.primary else { return };
         let blocked = !self.health.ok
             || !self.config.allow_replica_migration
+            || self.record().is_some()
             || self.manual.ends.is_some()
             || self.replicas_that_live(primary) <= self.config.migration_barrier;
         if blocked || self.most_replicas() != self.replicas_that_live(primary) {

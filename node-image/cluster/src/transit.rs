@@ -262,7 +262,8 @@ impl Node {
 
     /// True while it is unknown whether slots that our primary promised were claimed.
     pub(crate) fn awaits_outcome(&self) -> bool {
-        let Some(primary) = self.primary else { return false };
+        // In durable mode the successor inherits the open handoffs instead.
+        let Some(primary) = self.primary.filter(|_| self.record().is_none()) else { return false };
         let slots = self.slots.of(primary);
         let is_open = |(to, leaving): (&NodeId, &Leaving)| {
             leaving.slots.intersects(&slots) && !self.is_long_gone(*to)

@@ -350,6 +350,8 @@ impl Node {
             (false, false) => "primaries",
         };
         line("holdfast_voters", &voters);
+        line("holdfast_durability", &if self.record().is_some() { "sync" } else { "async" });
+        line("holdfast_in_sync_copies", &self.in_sync_copies());
         text
     }
 
@@ -394,6 +396,7 @@ impl Node {
             bus_port: self.config.bus_port,
             hostname: self.config.hostname.clone(),
             external: Some(self.config.external.clone()),
+            durability: Some(self.durability_state()),
             voting: Some(VotingState {
                 voters: self.voters().clone(),
                 is_arbiter: self.config.arbiter,

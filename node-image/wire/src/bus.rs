@@ -29,6 +29,7 @@ use crate::voters::Announcement;
 pub mod decode;
 pub mod encode;
 pub mod extension;
+pub mod in_sync;
 pub mod lease;
 pub mod light;
 pub mod outcome;

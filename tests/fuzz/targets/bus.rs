@@ -2,7 +2,7 @@
 //! understands again when it is said by us.
 #![no_main]
 
-use holdfast_wire::bus::{Body, decode, encode, frame_len, lease, light, outcome};
+use holdfast_wire::bus::{Body, decode, encode, frame_len, in_sync, lease, light, outcome};
 use libfuzzer_sys::fuzz_target;
 
 fn check(frame: &[u8]) {
@@ -16,6 +16,12 @@ fn check(frame: &[u8]) {
     if outcome::is_outcome(frame) {
         if let Ok(said) = outcome::decode(frame) {
             assert_eq!(outcome::decode(&outcome::encode(&said)), Ok(said));
+        }
+        return;
+    }
+    if in_sync::is_in_sync(frame) {
+        if let Ok(said) = in_sync::decode(frame) {
+            assert_eq!(in_sync::decode(&in_sync::encode(&said)), Ok(said));
         }
         return;
     }

@@ -7,8 +7,9 @@
 
 use arbitrary::Arbitrary;
 use holdfast_cluster::{Config, Event, LinkId, Millis, Node};
+use holdfast_wire::bus::in_sync::{self, Handoff, Member, Record, Register};
 use holdfast_wire::bus::{Body, Holdfast, decode, encode, lease, light, outcome};
-use holdfast_wire::id::{ClusterId, NodeId};
+use holdfast_wire::id::{ClusterId, NodeId, ShardId};
 use holdfast_wire::slot::SlotSet;
 use holdfast_wire::voters::{Announcement, SETS_MAX, Voters, arbiters};
 use libfuzzer_sys::fuzz_target;
@@ -23,13 +24,14 @@ const IDS: [&str; 5] = [
 ];
 
 const NODES_CONF: &str = "\
-1111111111111111111111111111111111111111 10.0.0.1:1@11 myself,master - 0 0 1 connected 0-8000
+1111111111111111111111111111111111111111 10.0.0.1:1@11,,\
+shard-id=1111111111111111111111111111111111111111 myself,master - 0 0 1 connected 0-8000
 2222222222222222222222222222222222222222 10.0.0.2:1@11 slave \
 1111111111111111111111111111111111111111 0 0 1 connected
 3333333333333333333333333333333333333333 10.0.0.3:1@11 master - 0 0 2 connected 8001-16383
 4444444444444444444444444444444444444444 10.0.0.4:1@11 slave \
 3333333333333333333333333333333333333333 0 0 2 connected
-vars currentEpoch 2 lastVoteEpoch 1
+vars currentEpoch 2 lastVoteEpoch 1 copy:1111111111111111111111111111111111111111 1
 ";
 
 #[derive(Debug, Arbitrary)]
@@ -57,6 +59,27 @@ fn id(n: u8) -> NodeId {
     IDS[usize::from(n) % IDS.len()].parse().expect("an id")
 }
 
+fn in_sync_frame(said: &Said) -> Vec<u8> {
+    let (sender, other, bit) = (id(said.sender), id(said.follows), |n: u8| said.flags >> n & 1 == 1);
+    let slots = SlotSet::from_ranges(&[(said.slots.0 % 16384, 16383)]);
+    let handoff = Handoff { target: other, shard: ShardId(other.0), slots: slots.clone() };
+    let record = |more: u64| Record {
+        version: (said.counts.0.into(), u64::from(said.counts.1) + more),
+        is_active: bit(0),
+        primary: other,
+        members: said.body.iter().take(4).map(|n| Member { node: id(*n), copy: 1 }).collect(),
+        witnesses: said.body.iter().skip(4).take(4).map(|n| id(*n)).collect(),
+        slots: slots.clone(),
+        slots_epoch: said.epochs.1.into(),
+        handoffs: bit(1).then(|| handoff.clone()).into_iter().collect(),
+    };
+    let promised = (said.epochs.0.into(), other);
+    let accepted = bit(2).then(|| (promised, record(1)));
+    let register = Register { record: record(0), promised, accepted };
+    let shard = ShardId(id(said.message_flags).0);
+    in_sync::encode(&in_sync::Packet { sender, shard, is_reply: bit(3), resigns: bit(4), register })
+}
+
 /// One of the frames that only our own kind knows, or else a published one.
 fn any_frame(said: &Said, now: Millis) -> Vec<u8> {
     use lease::Step::{Ask, Grant, Here, Know, Release};
@@ -71,6 +94,7 @@ fn any_frame(said: &Said, now: Millis) -> Vec<u8> {
             config_epoch: said.epochs.1.into(),
             lease_ms: said.epochs.2,
         }),
+        11 if said.ours => in_sync_frame(said),
         13 => outcome::encode(&outcome::Outcome {
             sender,
             step: [outcome::Step::Ask, outcome::Step::Void, outcome::Step::Open][step % 3],
@@ -185,6 +209,7 @@ impl World {
             if let Some(send) = ready.send.last() {
                 let is_sound = lease::decode(&send.frame).is_ok()
                     || light::decode(&send.frame).is_ok()
+                    || in_sync::decode(&send.frame).is_ok()
                     || outcome::decode(&send.frame).is_ok()
                     || decode(&send.frame).is_ok();
                 assert!(is_sound);
@@ -212,6 +237,7 @@ fuzz_target!(|packets: Vec<Said>| {
     let cluster_id = CLUSTER.parse().ok().filter(|_| has_id);
     let config = Config { cluster_id, arbiter: packets.len() % 5 == 4, ..Config::default() };
     let mut world = World::new(config.clone());
+    world.tell(Event::Booted { has_data_mark: false, keys: 0 });
     for said in packets.iter().take(24) {
         let link = world.links[usize::from(said.link) % world.links.len()];
         world.now = world.now.plus(u64::from(said.after_ms));

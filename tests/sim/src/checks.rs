@@ -72,7 +72,7 @@ pub struct DiskEpochs {
 /// Reads the last line of a nodes.conf.
 pub fn disk_epochs(text: &str) -> Option<DiskEpochs> {
     let vars = text.lines().find_map(|line| line.strip_prefix("vars "))?;
-    let words: Vec<&str> = vars.split_whitespace().collect();
+    let words: Vec<&str> = vars.split_whitespace().take(4).collect();
     let after = |name: &str| {
         let at = words.iter().position(|word| *word == name)?;
         words.get(at + 1)?.parse().ok()

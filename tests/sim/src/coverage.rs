@@ -32,6 +32,8 @@ pub struct Coverage {
     pub virtual_ms: u64,
     /// Writes that some node would have acknowledged when asked.
     pub accepted_writes: u64,
+    /// Replies to reads and writes in durable mode, each checked against all earlier ones.
+    pub checked_replies: u64,
     /// Longest time for which two nodes would have acknowledged writes for one slot.
     pub overlap_ms_max: u64,
     /// Longest time from the end of the faults until the cluster was healthy.
@@ -59,6 +61,7 @@ impl Coverage {
         self.steps += other.steps;
         self.virtual_ms += other.virtual_ms;
         self.accepted_writes += other.accepted_writes;
+        self.checked_replies += other.checked_replies;
         self.overlap_ms_max = self.overlap_ms_max.max(other.overlap_ms_max);
         self.heal_ms_max = self.heal_ms_max.max(other.heal_ms_max);
         self.lost_writes += other.lost_writes;
@@ -87,6 +90,9 @@ impl fmt::Display for Coverage {
             "longest overlap of two owners {} ms, longest recovery {} ms",
             self.overlap_ms_max, self.heal_ms_max
         )?;
+        if self.checked_replies > 0 {
+            writeln!(out, "{} replies were linearizable", self.checked_replies)?;
+        }
         for (kind, gaps) in &self.gaps {
             let mut gaps = gaps.clone();
             gaps.sort_unstable();

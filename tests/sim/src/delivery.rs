@@ -23,6 +23,7 @@ impl World {
         let to = conn.ends[side].host;
         let durable = self.hosts[host].durable.as_deref();
         let votes = self.checks.frame(host, to, &frame, durable)?;
+        crate::durable::checks::frame(self, host, &frame)?;
         if self.is_small {
             voter_checks::frame(self, host, to, &frame)?;
         }

@@ -15,6 +15,7 @@ use holdfast_cluster::{
 use holdfast_wire::id::NodeId;
 
 use crate::acked_writes::Lists;
+use crate::durable::server::Server;
 use crate::network::ConnId;
 
 #[doc(hidden)]
@@ -121,6 +122,8 @@ pub struct Host {
     pub crash_after_vote: bool,
     /// Disk writes fail until this time.
     pub disk_fails_until: u64,
+    /// Its data in the scenario of durable mode.
+    pub(crate) server: Server,
 }
 
 impl Host {
@@ -166,6 +169,7 @@ impl Host {
             watch_offset: None,
             crash_after_vote: false,
             disk_fails_until: 0,
+            server: Server::default(),
         }
     }
 

@@ -11,6 +11,7 @@ pub mod cloned_volume;
 mod compat;
 pub mod coverage;
 mod delivery;
+mod durable;
 mod event_queue;
 pub mod faults;
 pub mod host;
@@ -28,5 +29,6 @@ pub mod world;
 #[doc(hidden)]
 pub use compat::*;
 pub use coverage::Coverage;
+pub use durable::simulate_durable;
 pub use scenario::{Failure, simulate};
 pub use small_cluster::simulate_small;

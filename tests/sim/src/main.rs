@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
-use holdfast_sim::{Coverage, Failure, simulate, simulate_small};
+use holdfast_sim::{Coverage, Failure, simulate, simulate_durable, simulate_small};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -24,6 +24,9 @@ struct Args {
     /// Simulate clusters of one to three shards with arbiters.
     #[arg(long)]
     small: bool,
+    /// Simulate durable mode.
+    #[arg(long, conflicts_with = "small")]
+    durable: bool,
     /// Replay one seed and print every step.
     #[arg(long)]
     seed: Option<u64>,
@@ -35,29 +38,44 @@ struct Args {
     jobs: usize,
 }
 
-/// Regression seeds, each with the invariant that it once broke.
-const CORPUS: &str = include_str!("../corpus.txt");
-const CORPUS_SMALL: &str = include_str!("../corpus-small.txt");
+/// How to simulate one seed, and the regression seeds, each with the invariant that it once broke.
+#[derive(Clone, Copy)]
+struct Scenario {
+    simulate: fn(u64, Option<Mutant>, bool) -> Result<Coverage, Failure>,
+    corpus: &'static str,
+    mutants: &'static [Mutant],
+}
+
+const SCENARIOS: [Scenario; 3] = [
+    Scenario { simulate, corpus: include_str!("../corpus.txt"), mutants: &Mutant::ALL },
+    Scenario {
+        simulate: simulate_small,
+        corpus: include_str!("../corpus-small.txt"),
+        mutants: &Mutant::OF_ARBITERS,
+    },
+    Scenario {
+        simulate: simulate_durable,
+        corpus: include_str!("../corpus-durable.txt"),
+        mutants: &Mutant::OF_DURABLE_MODE,
+    },
+];
 
 fn main() -> ExitCode {
     let args = Args::parse();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = if args.jobs == 0 { cores } else { args.jobs };
+    let chosen = [SCENARIOS[if args.durable { 2 } else { usize::from(args.small) }]];
+    let scenarios = if args.durable || args.small { &chosen[..] } else { &SCENARIOS };
     let passed = match (args.seed, args.mutants) {
-        (Some(seed), _) => replay(seed, args.small),
-        (None, Some(name)) => find_mutants(&name, args.first, args.seeds, jobs),
-        (None, None) => run(args.first, args.seeds, jobs, args.small),
+        (Some(seed), _) => replay(seed, chosen[0]),
+        (None, Some(name)) => find_mutants(scenarios, &name, args.first, args.seeds, jobs),
+        (None, None) => run(args.first, args.seeds, jobs, chosen[0]),
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The function that simulates one seed of a scenario.
-fn scenario(is_small: bool) -> fn(u64, Option<Mutant>, bool) -> Result<Coverage, Failure> {
-    if is_small { simulate_small } else { simulate }
-}
-
-fn replay(seed: u64, is_small: bool) -> bool {
-    match scenario(is_small)(seed, None, true) {
+fn replay(seed: u64, scenario: Scenario) -> bool {
+    match (scenario.simulate)(seed, None, true) {
         Ok(coverage) => {
             println!("{coverage}");
             true
@@ -70,16 +88,15 @@ fn replay(seed: u64, is_small: bool) -> bool {
 }
 
 /// The seeds of the corpus: the first word of each line that is not a comment.
-fn corpus(is_small: bool) -> impl Iterator<Item = u64> {
-    let text = if is_small { CORPUS_SMALL } else { CORPUS };
-    text.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok())
+fn corpus(scenario: Scenario) -> impl Iterator<Item = u64> {
+    scenario.corpus.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok())
 }
 
 /// Simulates seeds on several threads until all are finished or `done` returns true.
 fn simulate_all(
     seeds: &[u64],
     jobs: usize,
-    (mutant, is_small): (Option<Mutant>, bool),
+    (mutant, scenario): (Option<Mutant>, Scenario),
     done: impl Fn(Result<Coverage, Failure>) -> bool + Sync,
 ) {
     let next = AtomicU64::new(0);
@@ -87,7 +104,7 @@ fn simulate_all(
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(seed) = seeds.get(next.fetch_add(1, Relaxed) as usize) {
-                    if done(scenario(is_small)(*seed, mutant, false)) {
+                    if done((scenario.simulate)(*seed, mutant, false)) {
                         next.store(seeds.len() as u64, Relaxed);
                     }
                 }
@@ -96,11 +113,11 @@ fn simulate_all(
     });
 }
 
-fn run(first: u64, count: u64, jobs: usize, is_small: bool) -> bool {
+fn run(first: u64, count: u64, jobs: usize, scenario: Scenario) -> bool {
     let start = Instant::now();
-    let seeds: Vec<u64> = corpus(is_small).chain(first..first + count).collect();
+    let seeds: Vec<u64> = corpus(scenario).chain(first..first + count).collect();
     let total = Mutex::new((Coverage::default(), 0));
-    simulate_all(&seeds, jobs, (None, is_small), |result| {
+    simulate_all(&seeds, jobs, (None, scenario), |result| {
         let Ok(mut total) = total.lock() else { return true };
         match result {
             Ok(result) => total.0.add(&result),
@@ -123,10 +140,10 @@ fn run(first: u64, count: u64, jobs: usize, is_small: bool) -> bool {
     failed == 0
 }
 
-fn find_mutants(name: &str, first: u64, count: u64, jobs: usize) -> bool {
+fn find_mutants(scenarios: &[Scenario], name: &str, first: u64, count: u64, jobs: usize) -> bool {
     let seeds: Vec<u64> = (first..first + count).collect();
     let wanted = |mutant: &Mutant| name.is_empty() || format!("{mutant:?}") == name;
-    let all = [&Mutant::ALL[..], &Mutant::OF_ARBITERS].concat();
+    let all: Vec<Mutant> = scenarios.iter().flat_map(|one| one.mutants).copied().collect();
     let mutants: Vec<Mutant> = all.iter().copied().filter(wanted).collect();
     if mutants.is_empty() {
         eprintln!("--mutants: unknown mutant {name:?}; choose one of {all:?}");
@@ -136,8 +153,10 @@ fn find_mutants(name: &str, first: u64, count: u64, jobs: usize) -> bool {
     for mutant in &mutants {
         let mutant = *mutant;
         let found: Mutex<Option<Failure>> = Mutex::new(None);
-        let is_small = Mutant::OF_ARBITERS.contains(&mutant);
-        simulate_all(&seeds, jobs, (Some(mutant), is_small), |result| {
+        let Some(&scenario) = scenarios.iter().find(|one| one.mutants.contains(&mutant)) else {
+            continue;
+        };
+        simulate_all(&seeds, jobs, (Some(mutant), scenario), |result| {
             let (Err(failure), Ok(mut found)) = (result, found.lock()) else { return false };
             if found.as_ref().is_none_or(|first| failure.seed < first.seed) {
                 *found = Some(failure);

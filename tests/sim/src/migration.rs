@@ -126,7 +126,7 @@ fn gone_ms(world: &World) -> u64 {
 }
 
 /// Takes a host down briefly, until it is replaced, or until it is gone. Returns the duration.
-fn strike(world: &mut World, victim: HostId) -> u64 {
+pub(crate) fn strike(world: &mut World, victim: HostId) -> u64 {
     let replaced_ms = silence_ms(world) + 1000;
     let most = [200, replaced_ms, replaced_ms + gone_ms(world) + 1000][world.dice.index(3)];
     let (ms, how) = (world.dice.between(most / 2, most), world.dice.index(4));

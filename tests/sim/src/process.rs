@@ -63,6 +63,9 @@ impl World {
             self.hosts[host].durable = Some(persist.text);
         }
         self.hosts[host].crash(keeps_data);
+        if self.durable.is_simulated {
+            crate::durable::server::on_crash(self, host, keeps_data);
+        }
     }
 
     /// Starts a dead process from its disk.

@@ -56,7 +56,7 @@ pub fn look_at_routing(world: &mut World, host: HostId) -> Result<(), String> {
     let epoch = place.node.as_ref().map_or(0, holdfast_cluster::Node::own_config_epoch);
     // A new epoch is a new claim on all of them.
     let new = if std::mem::replace(&mut place.owns_by, epoch) == epoch { new } else { owns };
-    if new == 0 || world.checks.taken_over {
+    if new == 0 || world.checks.taken_over || world.durable.is_simulated {
         return Ok(());
     }
     world.truth.take_over(host, epoch, new, &mut world.hosts)
@@ -67,6 +67,10 @@ pub fn look_at_routing(world: &mut World, host: HostId) -> Result<(), String> {
 /// # Errors
 /// Two owners for longer than the bound.
 pub fn check_owners(world: &mut World) -> Result<(), String> {
+    if world.durable.is_simulated {
+        // That scenario checks the replies themselves.
+        return Ok(());
+    }
     // With leases, no overlap is allowed. Without them, and after a TAKEOVER, the old primary must
     // learn of its successor within twice the node timeout plus a second, once it is reachable.
     let is_bounded = world.checks.taken_over || world.voter_checks.are_leases_off;
@@ -172,7 +176,7 @@ fn hear(world: &mut World, host: HostId, primary: NodeId) -> Result<(), String> 
     world.tell(host, order).map(drop)
 }
 
-fn facts(world: &World, host: HostId) -> ReplicationFacts {
+pub(crate) fn facts(world: &World, host: HostId) -> ReplicationFacts {
     let place = &world.hosts[host];
     let synced = |other: &&Host| {
         let follows = matches!(other.role, RoleChange::ReplicaOf { id, .. } if id == place.id);
@@ -188,5 +192,6 @@ fn facts(world: &World, host: HostId) -> ReplicationFacts {
             .filter(synced)
             .map(|other| (other.id, other.offset))
             .collect(),
+        ..ReplicationFacts::default()
     }
 }

@@ -36,23 +36,31 @@ pub struct Failure {
     pub at_ms: u64,
     /// It is a seed of the scenario with arbiters.
     pub is_small: bool,
+    /// It is a seed of the scenario of durable mode.
+    pub is_durable: bool,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, what, at_ms, is_small } = self;
-        let small = if *is_small { " --small" } else { "" };
+        let Self { seed, what, at_ms, is_small, is_durable } = self;
+        let flag = if *is_small {
+            " --small"
+        } else if *is_durable {
+            " --durable"
+        } else {
+            ""
+        };
         writeln!(out, "seed {seed} after {at_ms} ms: {what}")?;
-        write!(out, "  replay: cargo run --release -p holdfast-sim --{small} --seed {seed}")
+        write!(out, "  replay: cargo run --release -p holdfast-sim --{flag} --seed {seed}")
     }
 }
 
 /// The cluster size and fault durations of a run.
 pub(crate) struct Shape {
     pub(crate) primaries: usize,
-    hosts: usize,
+    pub(crate) hosts: usize,
     /// How long faults happen.
-    safety_ms: u64,
+    pub(crate) safety_ms: u64,
     /// How long one of them lasts at most.
     pub(crate) lasts_ms_max: u64,
 }
@@ -134,7 +142,13 @@ pub(crate) fn conclude(mut world: World, lived: Result<(), String>) -> Result<Co
     world.coverage.lost_writes = world.truth.lost;
     match lived {
         Ok(()) => Ok(world.coverage),
-        Err(what) => Err(Failure { seed: world.seed, what, at_ms, is_small: world.is_small }),
+        Err(what) => Err(Failure {
+            seed: world.seed,
+            what,
+            at_ms,
+            is_small: world.is_small,
+            is_durable: world.durable.is_simulated,
+        }),
     }
 }
 

@@ -68,7 +68,7 @@ fn whole_life(world: &mut World, shape: &Shape) -> Result<(), String> {
 }
 
 /// The hosts that own slots, including those that lost their data.
-fn owners(world: &World) -> Vec<HostId> {
+pub(crate) fn owners(world: &World) -> Vec<HostId> {
     let owns = |host: &HostId| {
         let Some(map) = world.routing(*host) else { return false };
         SAMPLES.iter().any(|slot| map.owner(Slot(*slot)).is_some_and(|node| node.id == map.my_id))
@@ -76,31 +76,33 @@ fn owners(world: &World) -> Vec<HostId> {
     (0..world.hosts.len()).filter(owns).collect()
 }
 
-fn data_hosts(world: &World) -> Vec<HostId> {
-    (0..world.hosts.len()).filter(|host| !world.hosts[*host].is_arbiter).collect()
+pub(crate) fn data_hosts(world: &World) -> Vec<HostId> {
+    let has_data = |host: &Host| !host.is_arbiter && !host.is_retired;
+    (0..world.hosts.len()).filter(|host| has_data(&world.hosts[*host])).collect()
 }
 
-fn add_host(world: &mut World, is_arbiter: bool) -> Result<HostId, String> {
+pub(crate) fn add_host(world: &mut World, is_arbiter: bool) -> Result<HostId, String> {
     let host = world.hosts.len();
     world.hosts.push(Host { is_arbiter, ..Host::new(host) });
     world.start(host).map(|()| host)
 }
 
-fn meet(world: &World, host: HostId) -> ClusterCommand {
+pub(crate) fn meet(world: &World, host: HostId) -> ClusterCommand {
     ClusterCommand::Meet { ip: world.hosts[host].ip, port: 6379, bus_port: 16379 }
 }
 
-fn note(world: &mut World, change: &'static str) {
+pub(crate) fn note(world: &mut World, change: &'static str) {
     world.coverage.fault(change);
     if world.verbose {
         println!("{:>8} FAULT {change}", world.now - START_MS);
     }
 }
 
-struct Operator {
+pub(crate) struct Operator {
     /// The arbiters that should vote; none if the primaries should.
-    arbiters: Vec<HostId>,
-    lasts_ms_max: u64,
+    pub(crate) arbiters: Vec<HostId>,
+    /// How long a fault may last; 0 for no faults.
+    pub(crate) lasts_ms_max: u64,
 }
 
 impl Operator {
@@ -119,7 +121,7 @@ impl Operator {
         }
     }
 
-    fn add_arbiters(&mut self, world: &mut World) -> Result<(), String> {
+    pub(crate) fn add_arbiters(&mut self, world: &mut World) -> Result<(), String> {
         note(world, "arbiters added");
         for _ in 0..ARBITERS {
             self.arbiters.push(add_host(world, true)?);
@@ -128,7 +130,7 @@ impl Operator {
         self.converge(world, replaces)
     }
 
-    fn remove_arbiters(&mut self, world: &mut World) -> Result<(), String> {
+    pub(crate) fn remove_arbiters(&mut self, world: &mut World) -> Result<(), String> {
         self.arbiters.clear();
         self.converge(world, false)
     }
@@ -192,11 +194,12 @@ impl Operator {
     }
 
     /// Works toward the desired voters under faults. Without faults, the change must complete.
-    fn converge(&mut self, world: &mut World, replaces: bool) -> Result<(), String> {
+    pub(crate) fn converge(&mut self, world: &mut World, replaces: bool) -> Result<(), String> {
         let mut until = world.now;
         for (at, fault) in faults::plan(&mut world.dice, FAULTS_MS, self.lasts_ms_max) {
             // A forced failover needs leases, or it leaves two primaries by request.
-            if fault.kind != faults::Kind::Order || !world.voter_checks.are_leases_off {
+            let is_safe = fault.kind != faults::Kind::Order || !world.voter_checks.are_leases_off;
+            if is_safe && self.lasts_ms_max > 0 {
                 world.after(at, Due::Fault(fault));
                 until = until.max(world.now + at + fault.lasts_ms);
             }
@@ -219,7 +222,9 @@ impl Operator {
             self.step(world)?;
         }
         self.remove_others(world)?;
-        become_whole(world, 2 * world.config.lease_ms)?;
+        if !world.durable.is_simulated {
+            become_whole(world, 2 * world.config.lease_ms)?;
+        }
         world.voter_checks.are_leases_off &= self.arbiters.is_empty();
         Ok(())
     }
@@ -287,7 +292,7 @@ impl Operator {
     }
 }
 
-fn retire(world: &mut World, host: HostId) {
+pub(crate) fn retire(world: &mut World, host: HostId) {
     world.crash(host, false);
     world.hosts[host].is_retired = true;
 }

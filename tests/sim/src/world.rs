@@ -12,6 +12,7 @@ use holdfast_cluster::{CommandFacts, Config, Event, Pause, Persist, Ready, RoleC
 use crate::acked_writes::Acknowledged;
 use crate::checks::Checks;
 use crate::coverage::Coverage;
+use crate::durable::{self, Durable};
 use crate::event_queue::EventQueue;
 use crate::faults::Fault;
 use crate::host::{Held, Host, TransitRecord};
@@ -89,6 +90,7 @@ pub struct World {
     pub answers: BTreeMap<u64, Result<Reply, String>>,
     /// Print every step.
     pub verbose: bool,
+    pub(crate) durable: Durable,
     queue: EventQueue<Due>,
     number: u64,
 }
@@ -115,6 +117,7 @@ impl World {
             clock_steps_ms: 0,
             answers: BTreeMap::new(),
             verbose: false,
+            durable: Durable::default(),
             queue: EventQueue::new(),
             number: 0,
         };
@@ -160,7 +163,11 @@ impl World {
             }
             Due::Replicate => {
                 self.after(self.replicate_ms, Due::Replicate);
-                replication::flow(self)
+                if self.durable.is_simulated {
+                    durable::server::round(self)
+                } else {
+                    replication::flow(self)
+                }
             }
             Due::Fault(fault) => fault.strike(self),
             Due::Start(host) => self.start(host),
@@ -226,6 +233,9 @@ impl World {
         }
         let before = self.is_small.then(|| node.voters().clone());
         let ready = node.handle(now, event);
+        if self.durable.is_simulated {
+            durable::on_ready(self, host, &ready)?;
+        }
         self.carry_out(host, ready)?;
         before.map_or(Ok(()), |before| voter_checks::turn(self, host, &before))
     }

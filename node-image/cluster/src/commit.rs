@@ -1,0 +1,267 @@
+//! The commit rule of durable mode, as a value for whoever holds the data.
+//!
+//! ```text
+//!   log      ──────────────────────────────────────> end
+//!   fsynced  primary ───────────────────────┤
+//!            member  ─────────────────┤               committed: the lowest of them
+//!            joiner  ────────────────────┤
+//! ```
+//!
+//! The [`crate::Node`] says whom to wait for ([`CommitRules`]), and changes the in-sync set by how
+//! well they keep up ([`CommitReport`]). Both messages may be delayed.
+
+use holdfast_wire::bus::in_sync::Member;
+
+use crate::event::Millis;
+use crate::mutant::Mutant;
+use crate::ready::RoleChange;
+
+/// A replica is lagging when it is this far behind the primary's disk. It can join at half of that.
+const LAG_MS_MAX: u64 = 1000;
+/// A longer gap between two updates is a stall of the primary, and does not count as lag.
+const STEP_MS_MAX: u64 = 250;
+
+/// What durable mode requires of the data side.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CommitRules {
+    pub(crate) serial: u64,
+    /// The term (`replica_data.rs`) to which `is_confirmed` and `acknowledges` apply.
+    pub(crate) term: u64,
+    pub(crate) is_active: bool,
+    /// The ID of this node's copy. While there is one, the data must not be replaced.
+    pub(crate) copy: Option<u64>,
+    /// The record names the primary that this replica follows.
+    pub(crate) acknowledges: bool,
+    pub(crate) is_confirmed: bool,
+    pub(crate) has_enough_copies: bool,
+    pub(crate) awaited: Vec<Member>,
+    pub(crate) mutant: Option<Mutant>,
+}
+
+impl CommitRules {
+    /// True if they let a primary serve. Such rules must take effect after the routing and the role
+    /// of the same [`crate::Ready`], and all others before.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    fn is(&self, mutant: Mutant) -> bool {
+        cfg!(feature = "mutants") && self.mutant == Some(mutant)
+    }
+}
+
+/// How well a replica keeps up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Progress {
+    Lagging,
+    Unknown,
+    /// Waiting for it would not stall writes.
+    Close,
+    /// It is awaited, and has everything that was written before the wait began.
+    Complete,
+}
+
+/// What the data side reports back, as part of [`crate::ReplicationFacts`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CommitReport {
+    /// The rules that were in force.
+    pub(crate) serial: u64,
+    /// A restart would find the data in the append-only file.
+    pub(crate) has_file: bool,
+    pub(crate) needs_full_sync: bool,
+    pub(crate) replicas: Vec<(Member, Progress)>,
+}
+
+/// The state of the log at one moment.
+#[derive(Debug, Clone, Copy)]
+pub struct LogState {
+    /// Its end.
+    pub end: u64,
+    /// The offset up to which it is fsynced here. `None` without a complete append-only file.
+    pub synced: Option<u64>,
+}
+
+#[derive(Debug, Clone)]
+struct Replica {
+    member: Member,
+    /// The highest offset that it has reported as fsynced.
+    synced: Option<u64>,
+    /// An earlier fsynced offset of the primary that it has yet to reach, and that offset's age.
+    probe: u64,
+    probe_ms: u64,
+    is_quick: bool,
+    /// The end of the log when the primary began to wait for it.
+    awaited_at: Option<u64>,
+}
+
+impl Replica {
+    fn advance(&mut self, log: LogState, ack: Option<u64>, step_ms: u64) -> Progress {
+        self.synced = self.synced.max(ack);
+        self.probe_ms += step_ms;
+        if ack >= Some(self.probe) {
+            self.is_quick = self.probe_ms <= LAG_MS_MAX / 2;
+            (self.probe, self.probe_ms) = (log.synced.unwrap_or(0), 0);
+        }
+        let has_left = ack.is_none() && self.synced.is_some_and(|synced| synced < log.end);
+        if has_left || self.probe_ms >= LAG_MS_MAX {
+            Progress::Lagging
+        } else if ack.is_some() && self.awaited_at.is_some() && self.synced >= self.awaited_at {
+            Progress::Complete
+        } else if ack.is_some() && self.is_quick {
+            Progress::Close
+        } else {
+            Progress::Unknown
+        }
+    }
+}
+
+/// Computes the committed offset on a primary, and guards the copy on a replica.
+#[derive(Debug, Clone, Default)]
+pub struct Commit {
+    rules: CommitRules,
+    term: u64,
+    is_replica: bool,
+    offset: u64,
+    replicas: Vec<Replica>,
+    advanced_at: Millis,
+    report: CommitReport,
+    needs_full_sync: bool,
+}
+
+impl Commit {
+    /// Applies [`crate::Ready::commit_rules`].
+    pub fn set_rules(&mut self, rules: CommitRules) {
+        for replica in &mut self.replicas {
+            replica.awaited_at.take_if(|_| !rules.awaited.contains(&replica.member));
+        }
+        self.rules = rules;
+    }
+
+    /// Applies [`crate::Ready::role`]. Nothing counts as committed when a term starts, because the
+    /// other members may lack the end of this node's log.
+    pub fn set_role(&mut self, role: &RoleChange) {
+        let (RoleChange::Primary { reign } | RoleChange::ReplicaOf { reign, .. }) = role;
+        self.is_replica = matches!(role, RoleChange::ReplicaOf { .. });
+        if std::mem::replace(&mut self.term, *reign) != *reign {
+            (self.offset, self.needs_full_sync) = (0, false);
+            self.replicas.clear();
+        }
+    }
+
+    /// True on a primary in durable mode.
+    pub fn applies(&self) -> bool {
+        self.rules.is_active && !self.is_replica
+    }
+
+    /// True if the shard has confirmed this primary. Until then it must not change its data.
+    pub fn is_confirmed(&self) -> bool {
+        self.rules.is_confirmed && self.rules.term == self.term
+    }
+
+    /// True if this primary's data is the newest, so that it may run a command.
+    pub fn may_serve(&self, has_lease: bool) -> bool {
+        self.is_confirmed() && (has_lease || self.rules.is(Mutant::ReadsWithoutLease))
+    }
+
+    /// True if a new write could not be committed now.
+    pub fn lacks_copies(&self) -> bool {
+        let lags = |member: &Member| self.report.replicas.contains(&(*member, Progress::Lagging));
+        !self.rules.has_enough_copies || self.rules.awaited.iter().any(lags)
+    }
+
+    /// Output that depends on the log up to this offset may be sent.
+    pub fn offset(&self) -> u64 {
+        if self.applies() { self.offset } else { u64::MAX }
+    }
+
+    /// The ID of this node's copy, as nodes.conf has it.
+    pub fn copy(&self) -> Option<u64> {
+        self.rules.copy
+    }
+
+    /// On a replica: the copy ID to send with each fsynced offset, if the primary may count it.
+    pub fn acknowledges_as(&self) -> Option<u64> {
+        self.rules.copy.filter(|_| self.rules.acknowledges && self.rules.term == self.term)
+    }
+
+    /// The primary offers a full sync. If this returns false, the replica must decline, and ask
+    /// again once [`Commit::awaits_release`] is false.
+    pub fn begin_full_sync(&mut self) -> bool {
+        self.needs_full_sync = self.rules.copy.is_some() && !self.rules.is(Mutant::ResyncsAsMember);
+        !self.needs_full_sync
+    }
+
+    /// The primary continues this replica's log, so no full sync is needed.
+    pub fn resume_stream(&mut self) {
+        self.needs_full_sync = false;
+    }
+
+    /// True while a replica that needs a full sync has yet to leave the in-sync set.
+    pub fn awaits_release(&self) -> bool {
+        self.needs_full_sync && self.rules.copy.is_some()
+    }
+
+    /// Takes the fsynced offsets of the connected replicas. Returns true if the report changed.
+    pub fn advance(&mut self, now: Millis, log: LogState, acks: &[(Member, u64)]) -> bool {
+        let step_ms = now.since(std::mem::replace(&mut self.advanced_at, now)).min(STEP_MS_MAX);
+        let mut replicas = Vec::new();
+        if self.is_confirmed() {
+            replicas = self.advance_replicas(log, acks, step_ms);
+            self.offset = self.offset.max(self.lowest_synced(log, acks).unwrap_or(0));
+        } else if self.rules.is(Mutant::TrustsRecoveredTail) {
+            self.offset = log.end;
+        }
+        let (serial, needs_full_sync) = (self.rules.serial, self.needs_full_sync);
+        let report =
+            CommitReport { serial, has_file: log.synced.is_some(), needs_full_sync, replicas };
+        std::mem::replace(&mut self.report, report) != self.report
+    }
+
+    fn advance_replicas(
+        &mut self,
+        log: LogState,
+        acks: &[(Member, u64)],
+        step_ms: u64,
+    ) -> Vec<(Member, Progress)> {
+        let awaited = &self.rules.awaited;
+        let ack_of = |member| acks.iter().filter(|ack| ack.0 == member).map(|ack| ack.1).max();
+        self.replicas.retain(|one| awaited.contains(&one.member) || ack_of(one.member).is_some());
+        for member in awaited.iter().copied().chain(acks.iter().map(|ack| ack.0)) {
+            if !self.replicas.iter().any(|one| one.member == member) {
+                let (probe, awaited_at) = (log.synced.unwrap_or(0), None);
+                let (synced, probe_ms, is_quick) = (None, 0, false);
+                self.replicas.push(Replica {
+                    member,
+                    synced,
+                    probe,
+                    probe_ms,
+                    is_quick,
+                    awaited_at,
+                });
+            }
+        }
+        let advance = |one: &mut Replica| {
+            if awaited.contains(&one.member) {
+                one.awaited_at.get_or_insert(log.end);
+            }
+            (one.member, one.advance(log, ack_of(one.member), step_ms))
+        };
+        self.replicas.iter_mut().map(advance).collect()
+    }
+
+    fn lowest_synced(&self, log: LogState, acks: &[(Member, u64)]) -> Option<u64> {
+        let rules = &self.rules;
+        let own = if rules.is(Mutant::CommitsBeforeFsync) { Some(log.end) } else { log.synced };
+        let is_skipped = |one: &Replica| {
+            rules.is(Mutant::SkipsAbsentMember) && acks.iter().all(|ack| ack.0 != one.member)
+        };
+        let awaited =
+            self.replicas.iter().filter(|one| one.awaited_at.is_some() && !is_skipped(one));
+        awaited.map(|one| one.synced).fold(own, Option::min).filter(|_| rules.has_enough_copies)
+    }
+
+    /// The result of the last [`Commit::advance`].
+    pub fn report(&self) -> &CommitReport {
+        &self.report
+    }
+}

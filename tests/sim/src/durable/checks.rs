@@ -1,0 +1,154 @@
+//! Checks the records of durable mode, and the disks of their members (D2).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_wire::bus::in_sync::{self, Member, Record, Register};
+use holdfast_wire::id::{NodeId, ShardId};
+
+use crate::acked_writes::bits;
+use crate::network::HostId;
+use crate::replication::samples_in;
+use crate::world::{START_MS, World};
+
+/// What has been seen so far.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    agreed: BTreeMap<(ShardId, (u64, u64)), Box<Record>>,
+    /// Each shard's newest record, and the bitmask of its firm sample slots.
+    newest: BTreeMap<ShardId, (Record, u16)>,
+    /// The nodes that a record has named since their last promotion.
+    named: BTreeSet<NodeId>,
+    /// Each host's copy ID, as it last saved it.
+    copies: BTreeMap<HostId, u64>,
+    /// The copy IDs whose data a fault has destroyed.
+    lost: BTreeSet<u64>,
+}
+
+fn variable<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+    text[text.find(prefix)?..].split(' ').nth(1)
+}
+
+fn copy_in(text: &str) -> Option<u64> {
+    variable(text, "copy:")?.parse().ok()
+}
+
+/// Checks a node's records when it saves them.
+pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), String> {
+    let (seen, place) = (&mut world.durable.records, &world.hosts[host]);
+    let copy = copy_in(text).unwrap_or(0);
+    let discarded = seen.copies.insert(host, copy).filter(|old| *old != copy);
+    let discarded = discarded.filter(|old| !seen.lost.contains(old));
+    for (shard, record) in place.node.iter().flat_map(holdfast_cluster::Node::records) {
+        let version = record.version;
+        if **seen.agreed.entry((shard, version)).or_insert_with(|| record.clone().into()) != *record
+        {
+            return Err(format!("D2: host {host} has a second record with version {version:?}"));
+        }
+        if seen.newest.get(&shard).is_none_or(|(newest, _)| newest.version < version) {
+            seen.newest.insert(shard, (record.clone(), samples_in(&record.firm_slots())));
+            if world.verbose {
+                let Record { primary, members, slots, handoffs, .. } = record;
+                let members: Vec<_> = members.iter().map(|one| one.node.to_string()).collect();
+                let (at, open) = (world.now - START_MS, handoffs.len());
+                println!(
+                    "{at:>8} host {host} RECORD {version:?} {primary} {members:?} {slots:?} {open}"
+                );
+            }
+            seen.named.insert(record.primary);
+        }
+        let is_listed = record.member(place.id).is_some_and(|one| Some(one.copy) == discarded);
+        if is_listed && world.durable.is_promised {
+            return Err(format!("D2: host {host} discards its copy while it is a member"));
+        }
+    }
+    Ok(())
+}
+
+/// Forgets the first record of a series if its only member crashed before storing it.
+pub(super) fn crashed(world: &mut World, host: HostId) {
+    let (seen, place) = (&mut world.durable.records, &world.hosts[host]);
+    let stored = place.durable.as_deref().and_then(copy_in);
+    let unstored = seen.copies.insert(host, stored.unwrap_or(0)).filter(|it| Some(*it) != stored);
+    let stays = |record: &Record| record.members.iter().any(|one| Some(one.copy) != unstored);
+    seen.agreed.retain(|_, record| stays(record));
+    seen.newest.retain(|_, (record, _)| stays(record));
+}
+
+/// Checks that a host sends no record or vote that a crash could make it forget.
+pub(crate) fn frame(world: &World, host: HostId, frame: &[u8]) -> Result<(), String> {
+    let place = &world.hosts[host];
+    if place.writing.is_none() || !in_sync::is_in_sync(frame) {
+        return Ok(());
+    }
+    let packet = in_sync::decode(frame).map_err(|error| error.to_string())?;
+    let text = place.durable.as_deref().unwrap_or_default();
+    let stored = variable(text, &format!("inSync:{}", packet.shard)).and_then(|it| it.parse().ok());
+    let rank = |one: Register| (one.record.version, one.promised, one.accepted.map(|it| it.0));
+    if stored.map(rank) < Some(rank(packet.register)) {
+        return Err(format!("D2: host {host} sent a register that is not on its disk"));
+    }
+    Ok(())
+}
+
+/// Checks that a replica becomes primary only after a record has named it.
+pub(super) fn promoted(world: &mut World, host: HostId) -> Result<(), String> {
+    if !world.durable.records.named.remove(&world.hosts[host].id) && world.durable.is_promised {
+        return Err(format!("D2: host {host} became primary without proof that it is a member"));
+    }
+    Ok(())
+}
+
+/// The host of a member, unless that copy no longer exists.
+fn holder(world: &World, member: Member) -> Option<HostId> {
+    let seen = &world.durable.records;
+    let host = world.hosts.iter().position(|host| host.id == member.node)?;
+    (!seen.lost.contains(&member.copy) && seen.copies.get(&host) == Some(&member.copy))
+        .then_some(host)
+}
+
+pub(super) fn members_are_complete(world: &World) -> Result<(), String> {
+    let durable = &world.durable;
+    for (record, firm) in durable.records.newest.values().filter(|_| durable.is_promised) {
+        for host in record.members.iter().filter_map(|member| holder(world, *member)) {
+            let file = world.hosts[host].server.file;
+            if let Some(at) = bits(*firm).find(|at| !durable.history.is_complete(file, *at)) {
+                return Err(format!(
+                    "D2: member {host} lacks committed writes of sample slot {at}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// False if the host has the last in-sync copy of its shard, whose loss the promise does not cover.
+pub(super) fn may_lose_data(world: &World, host: HostId) -> bool {
+    let has_other = |(record, _): &(Record, u16)| {
+        record
+            .members
+            .iter()
+            .any(|member| holder(world, *member).is_some_and(|other| other != host))
+    };
+    world.durable.is_promised && world.durable.records.newest.values().all(has_other)
+}
+
+pub(super) fn note_loss(world: &mut World, host: HostId) {
+    let seen = &mut world.durable.records;
+    seen.lost.extend(seen.copies.get(&host));
+    seen.lost.extend(world.hosts[host].durable.as_deref().and_then(copy_in));
+    world.coverage.fault("lost data files");
+}
+
+/// True if a primary lost its data while it was dropping its last replica, or adding its first.
+/// The shard must then wait for the user.
+pub(super) fn has_lost_last_copy(world: &World) -> bool {
+    let seen = &world.durable.records;
+    seen.newest.values().any(|(record, _)| {
+        let knows = |member: &Member| {
+            let mut nodes = world.hosts.iter().filter_map(|host| host.node.as_ref());
+            nodes.any(|node| node.records().any(|(_, one)| one.members.contains(member)))
+        };
+        record.members.iter().any(|member| seen.lost.contains(&member.copy))
+            && !record.members.iter().any(|one| holder(world, *one).is_some() && knows(one))
+    })
+}
