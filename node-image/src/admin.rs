@@ -21,6 +21,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 
 use self::health::Verdict;
+use crate::base::stats::Durations;
 use crate::config::Name;
 use crate::messages::shared::Shared;
 use crate::messages::shared::report::Report;
@@ -70,6 +71,9 @@ pub struct Facts {
     pub packets_refused: u64,
     pub messages_lost: u64,
     pub migrations_running: u64,
+    /// On a primary in durable mode: its in-sync copies, and how many it needs.
+    pub copies: Option<(u32, u32)>,
+    pub commit_seconds: Durations,
     pub volume: Option<VolumeState>,
     pub max_clients: u64,
     pub resident_bytes: u64,

@@ -176,6 +176,27 @@ impl Config {
         self.yes(Name::ClusterEnabled)
     }
 
+    /// True if this node holds data and `holdfast-durability` is `sync`.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.text(Name::HoldfastDurability) == "sync" && !self.yes(Name::HoldfastArbiter)
+    }
+
+    /// Fails if durable mode is on without a setting that it depends on.
+    pub(crate) fn check_durability(&self) -> Result<(), String> {
+        let needs = [
+            (self.cluster_enabled(), "cluster-enabled yes"),
+            (self.yes(Name::Appendonly), "appendonly yes"),
+            (self.text(Name::Appendfsync) == "always", "appendfsync always"),
+            (self.int(Name::HoldfastLeaseMs) > 0, "holdfast-lease-ms above 0"),
+            (self.yes(Name::ReplicaReadOnly), "replica-read-only yes"),
+            (self.yes(Name::ReplicaIgnoreMaxmemory), "replica-ignore-maxmemory yes"),
+        ];
+        match needs.iter().find(|(holds, _)| !holds && self.is_durable()) {
+            Some((_, setting)) => Err(format!("holdfast-durability sync needs {setting}")),
+            None => Ok(()),
+        }
+    }
+
     /// How the cluster appears to clients. Outside cluster mode the directive has no effect.
     pub fn client_mode(&self) -> ClientMode {
         let word = if self.cluster_enabled() { self.text(Name::HoldfastMode) } else { "" };

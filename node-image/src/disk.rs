@@ -160,6 +160,9 @@ pub fn snapshot_path(config: &Config) -> PathBuf {
     path_in_dir(config, config.text(Name::Dbfilename))
 }
 
+/// The file that `check-aof --fix` leaves beside an append-only file that it has shortened.
+pub(crate) const TRUNCATED_MARK: &str = "truncated";
+
 /// Path of the `has-data` mark, beside nodes.conf.
 pub fn mark_path(config: &Config) -> PathBuf {
     let nodes_conf = path_in_dir(config, config.text(Name::ClusterConfigFile));

@@ -24,6 +24,7 @@ pub(crate) mod cluster;
 pub(crate) mod config_reload;
 pub mod core;
 pub mod dispatch;
+pub(crate) mod durability;
 pub mod keyspace;
 pub mod migration;
 pub mod oom_score;

@@ -32,7 +32,7 @@ use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
-use crate::engine::{cluster, migration, replication, shutdown};
+use crate::engine::{cluster, durability, migration, replication, shutdown};
 use crate::messages::ToCore;
 use crate::net::tokens::{CLIENT_TOKENS, LISTENERS, REPLICATION_TOKENS};
 
@@ -222,7 +222,7 @@ impl EventLoop {
     /// Retries clients that wait for the end of a pause or for a migrating key. Those that must
     /// keep waiting are added to the list again.
     fn resume_paused(core: &mut Core) {
-        if core.pauses.stops(core.now_ms).is_some() {
+        if core.pauses.stops(core.now_ms).is_some() && !core.durability.is_failing() {
             return;
         }
         for id in std::mem::take(&mut core.paused) {
@@ -250,6 +250,7 @@ impl EventLoop {
         watch.passed("replication");
         migration::on_effects(core, watch);
         cluster::pass_on_published(core);
+        durability::end_turn(core);
         core.log.end_turn();
         core.broadcast_changes();
         persistence::held_output::end_turn(core);

@@ -1,5 +1,6 @@
 //! Collects the data for the HTTP endpoints from the counters that other threads publish.
 
+use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::state::{BootState, ClientMode, NodeRole, NodeState};
 
 use super::{Facts, Health};
@@ -46,6 +47,10 @@ pub(super) fn of(shared: &Shared) -> Facts {
         packets_read,
         packets_refused,
         messages_lost: shared.bus.messages_lost(),
+        copies: durable(&state)
+            .filter(|_| state.role == NodeRole::Primary)
+            .map(|it| (it.copies, it.min_copies)),
+        commit_seconds: stats.commit_seconds.clone(),
         volume: stats.disk.volume(),
         max_clients: shared.config.load().size(Name::Maxclients) as u64,
         resident_bytes: kernel_bytes("/proc/self/status", "VmRSS:"),
@@ -58,6 +63,10 @@ pub(super) fn of(shared: &Shared) -> Facts {
             .filter(|job| job.outgoing && job.state == "running")
             .count() as u64,
     }
+}
+
+fn durable(state: &NodeState) -> Option<&DurabilityState> {
+    state.durability.as_ref().filter(|durability| durability.is_active)
 }
 
 /// In standalone mode, a replica that does not reach its primary must get no clients. Its link
@@ -87,7 +96,9 @@ fn health(shared: &Shared, state: &NodeState, now_ms: u64) -> Health {
         arbiter_votes: state.voting.as_ref().filter(|voting| voting.is_arbiter).map(|voting| {
             state.node_id.parse().is_ok_and(|id| voting.voters.oldest().has_arbiter(id))
         }),
-        replica_in_sync: shared.stats.link_up.get() != 0 && !cannot_relay(state),
+        replica_in_sync: shared.stats.link_up.get() != 0
+            && !cannot_relay(state)
+            && durable(state).is_none_or(|it| it.is_member),
         bus_idle_ms: if cluster_enabled { idle(shared.bus.tick_ms()) } else { 0 },
         core_idle_ms: idle(core_tick_ms),
         disk_fault: shared.stats.disk.fault(),

@@ -205,7 +205,13 @@ impl Facts {
             let up = u64::from(self.health.replica_in_sync);
             sheet.gauge("redis_master_link_up", "1 if the link to the primary is up", up)?;
         }
-        Ok(())
+        let Some((copies, needed)) = self.copies else { return Ok(()) };
+        let help = "Copies of the shard that keep up in durable mode, including this primary";
+        sheet.gauge("holdfast_in_sync_copies", help, copies.into())?;
+        sheet.gauge("holdfast_min_copies", "In-sync copies that a write needs", needed.into())?;
+        let help = "Time until every in-sync copy has a group of writes on disk";
+        let (name, histogram) = ("holdfast_commit_duration_seconds", &self.commit_seconds.0);
+        histogram.encode(sheet.0.encode_descriptor(name, help, None, metric_type(histogram))?)
     }
 
     fn cluster(&self, sheet: &mut MetricsText<'_>) -> fmt::Result {

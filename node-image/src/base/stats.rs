@@ -8,6 +8,8 @@ pub(crate) mod disk_status;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+
 /// A number that only grows, until CONFIG RESETSTAT.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
@@ -26,6 +28,22 @@ impl Counter {
     /// Back to zero.
     pub fn reset(&self) {
         self.0.store(0, Relaxed);
+    }
+}
+
+/// A histogram of durations from 250 µs to 8 s. Clones share their counts.
+#[derive(Debug, Clone)]
+pub struct Durations(pub(crate) Histogram);
+
+impl Default for Durations {
+    fn default() -> Self {
+        Self(Histogram::new(exponential_buckets(0.000_25, 2.0, 16)))
+    }
+}
+
+impl Durations {
+    pub(crate) fn observe(&self, duration: std::time::Duration) {
+        self.0.observe(duration.as_secs_f64());
     }
 }
 
@@ -78,6 +96,8 @@ pub struct Stats {
     pub repl_output_bytes: Counter,
     /// Times that writers started waiting because the disk was too slow.
     pub aof_delays: Counter,
+    /// How long commits take in durable mode.
+    pub commit_seconds: Durations,
     /// Times that something was read from clients.
     pub reads: Counter,
     /// Times that something was written to clients.

@@ -15,6 +15,7 @@ use holdfast_store::rdb::{Item, Reader, Writer, WriterOptions};
 
 use crate::base::clock::unix_ms;
 use crate::base::durable;
+use crate::disk::TRUNCATED_MARK;
 use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader};
 
 const USAGE: &str = "Usage: holdfast-node check-aof [--fix] MANIFEST|FILE\n       \
@@ -103,6 +104,8 @@ fn back_up(path: &Path) -> Result<PathBuf, CheckError> {
 }
 
 fn cut(path: &Path, offset: u64) -> Result<(), CheckError> {
+    let mark = path.with_file_name(TRUNCATED_MARK);
+    durable::replace(&mark, b"").map_err(at(&mark))?;
     let file = OpenOptions::new().write(true).open(path).map_err(at(path))?;
     file.set_len(offset).and_then(|()| file.sync_all()).map_err(at(path))
 }

@@ -1,6 +1,6 @@
 //! Executes what the state machine requests, in the order of the fields of [`Ready`].
 
-use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Ready, RoleChange};
+use holdfast_cluster::{Lease, LogLevel, LogLine, Millis, Persist, Published, Ready, RoleChange};
 
 use super::event_loop::Bus;
 use crate::disk::nodes_conf::ToNodesConf;
@@ -32,6 +32,9 @@ impl Bus {
             lease => (lease, None),
         };
         self.show_lease(needed);
+        if let Some(rules) = ready.commit_rules.take_if(|rules| !rules.is_confirmed()) {
+            self.tell_core(FromBus::CommitRules(rules));
+        }
         // A node that gains slots becomes writable before it owns them. One that loses them
         // redirects clients before it becomes read-only. So no client gets READONLY in between.
         let (begins, ends) = match ready.role {
@@ -50,6 +53,10 @@ impl Bus {
         if let Some(role) = ends {
             self.tell_core(FromBus::Role(role));
         }
+        self.jobs.resolve(&ready.inherited_handoffs, self.now_ms);
+        if let Some(rules) = ready.commit_rules {
+            self.tell_core(FromBus::CommitRules(rules));
+        }
         self.carry_links(Vec::new(), Vec::new(), to_bystanders);
         if let Some(slots) = ready.drop_slots {
             self.tell_core(FromBus::DropSlots(slots));
@@ -61,13 +68,7 @@ impl Bus {
         if let Some(offset) = ready.watch_offset {
             self.tell_core(FromBus::WatchOffset(offset));
         }
-        for message in ready.published {
-            if self.published.put(&self.shared.bus.incoming, message)
-                && let Some(bag) = self.published.close()
-            {
-                self.tell_core(FromBus::Published(bag));
-            }
-        }
+        self.collect_published(ready.published);
         if ready.flush_all {
             self.tell_core(FromBus::FlushAll);
         }
@@ -89,6 +90,16 @@ impl Bus {
         let links = |source| self.node.links_with(source, false);
         let to_sources: Vec<_> = self.jobs.sources().flat_map(links).collect();
         ready.send.extract_if(.., |frame| !to_sources.contains(&frame.link)).collect()
+    }
+
+    fn collect_published(&mut self, published: Vec<Published>) {
+        for message in published {
+            if self.published.put(&self.shared.bus.incoming, message)
+                && let Some(bag) = self.published.close()
+            {
+                self.tell_core(FromBus::Published(bag));
+            }
+        }
     }
 
     fn show_lease(&self, lease: Option<Lease>) {

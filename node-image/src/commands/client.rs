@@ -10,6 +10,7 @@ use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::engine::clients::pause::PauseMode;
 use crate::engine::clients::{Client, ReplyMode};
 use crate::engine::dispatch;
+use crate::engine::durability::dependencies;
 use crate::engine::replication::wait;
 
 #[doc(hidden)]
@@ -55,6 +56,15 @@ const SUBCOMMANDS: &[Command] = &[
         since: "8.0.0",
         summary: "Declares the client's capabilities.",
         handler: capa,
+        ..SUB
+    },
+    Command {
+        name: "durability",
+        arity: 3,
+        flags: ADMIN,
+        since: "7.4.0",
+        summary: "Controls whether this connection's replies wait for the commit in durable mode.",
+        handler: durability,
         ..SUB
     },
     Command {
@@ -215,6 +225,8 @@ const HELP: &[&str] = &[
     "    Enable or disable tracking of the next command's keys.",
     "GETREDIR",
     "    Return the ID of the client that receives this connection's invalidation messages.",
+    "DURABILITY (ON|OFF)",
+    "    In durable mode, wait for the commit before each reply (the default), or do not.",
     "GETNAME",
     "    Return the name of the current connection.",
     "ID",
@@ -350,6 +362,13 @@ fn on_or_off(arg: Option<&&[u8]>) -> Result<bool, CommandError> {
 
 fn no_evict(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     me(ctx)?.no_evict = on_or_off(args.get(2))?;
+    ctx.reply.ok();
+    Ok(Outcome::Done)
+}
+
+fn durability(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
+    let skips = !on_or_off(args.get(2))?;
+    dependencies::set_skips_commit(ctx.core, ctx.client, skips);
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

@@ -326,6 +326,7 @@ fn reset(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     client.redirects = false;
     client.no_evict = false;
     client.no_touch = false;
+    client.skips_commit = false;
     client.reply_mode = ReplyMode::On;
     client.user = user;
     client.authenticated = open;

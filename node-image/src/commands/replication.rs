@@ -151,8 +151,12 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
     for [name, value] in pairs {
         let name = name.to_ascii_lowercase();
         if name == b"ack" {
-            let synced = pairs.iter().find(|[name, _]| name.eq_ignore_ascii_case(b"fack"));
-            let synced = synced.and_then(|[_, value]| offset(value));
+            let [synced, copy] = [&b"fack"[..], b"holdfast-copy"].map(|wanted| {
+                offset(pairs.iter().find(|[name, _]| name.eq_ignore_ascii_case(wanted))?[1])
+            });
+            if let Some(replica) = ctx.core.replication.feed.get_mut(ctx.client) {
+                replica.copy = copy.zip(synced);
+            }
             if let Some(offset) = offset(value) {
                 feed::on_ack(ctx.core, ctx.client, offset, synced);
             }

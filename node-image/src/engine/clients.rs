@@ -203,6 +203,8 @@ pub struct Client {
     pub is_migration: bool,
     /// CLIENT NO-TOUCH.
     pub no_touch: bool,
+    /// CLIENT DURABILITY OFF.
+    pub(crate) skips_commit: bool,
     /// Unix time of the connection.
     pub created_ms: i64,
     /// Unix time of the last request.
@@ -284,6 +286,7 @@ impl Client {
             no_evict: false,
             is_migration: false,
             no_touch: false,
+            skips_commit: false,
             created_ms: now_ms,
             active_ms: now_ms,
             last_command: None,

@@ -12,7 +12,9 @@ use holdfast_wire::state::BootState;
 use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
-use crate::engine::{migration, persistence, reconfigure, replication, shutdown, standalone};
+use crate::engine::{
+    durability, migration, persistence, reconfigure, replication, shutdown, standalone,
+};
 use crate::messages::bus::{FromBus, ToBus};
 
 /// Handles a message from the bus thread.
@@ -22,6 +24,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
         FromBus::Leave { is_needed } => write_lease::on_news(core, is_needed),
         FromBus::Role(role) => {
             if matches!(role, RoleChange::ReplicaOf { .. }) {
+                durability::on_successor(core);
                 write_lease::on_successor(core);
                 migration::forget_all(core);
             } else if core.replication.is_replica() {
@@ -29,8 +32,10 @@ pub fn on_message(core: &mut Core, message: FromBus) {
                 migration::announcements::on_promotion(core);
                 persistence::data_marker::on_loss_accepted(core);
             }
+            core.durability.commit.set_role(&role);
             replication::on_role(core, role);
         }
+        FromBus::CommitRules(rules) => durability::on_rules(core, rules),
         FromBus::DropSlots(slots) => migration::lost_slots::lose(core, &slots),
         FromBus::Pause(pause) => on_pause(core, pause),
         FromBus::WatchOffset(offset) => replication::watch_offset(core, offset),
@@ -120,7 +125,7 @@ fn on_pause(core: &mut Core, pause: Pause) {
             core.pauses.set_handing_over(true);
             core.choose_expiry_rule();
             // Messages are handled between units of work, so nothing is written after this offset.
-            core.to_bus.send(ToBus::WritesPaused { offset: core.log.end() });
+            durability::report_pause(core);
         }
         Pause::Resume => {
             core.pauses.set_cluster(None);

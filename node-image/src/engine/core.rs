@@ -36,6 +36,7 @@ use crate::engine::clients::{ClientId, ClientKind, Clients, pubsub, tracking, un
 use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::write_lease;
+use crate::engine::durability::Durability;
 use crate::engine::keyspace::{memory, notify};
 use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, local_writes};
@@ -156,6 +157,7 @@ pub struct Core {
     pub(crate) to_flush: Vec<ClientId>,
     /// The state of the write lease, including withheld replies (owner: write_lease).
     pub(crate) leave: write_lease::LeaseState,
+    pub(crate) durability: Durability,
     /// End of the effect log when this turn began.
     pub(crate) turn_began_at: u64,
     pub(crate) to_close: Vec<ClientId>,
@@ -247,6 +249,7 @@ impl Core {
             pushed_to_executing: Vec::new(),
             to_flush: Vec::new(),
             leave: write_lease::LeaseState::default(),
+            durability: Durability::default(),
             followed: config_reload::ConfigReload::new(&config),
             turn_began_at: 0,
             to_close: Vec::new(),

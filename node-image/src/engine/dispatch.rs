@@ -33,6 +33,7 @@ use crate::base::clock;
 use crate::engine::clients::monitor::Source;
 use crate::engine::clients::{Blocked, ClientId, ClientKind, ReplyMode, tracking, watch};
 use crate::engine::core::Core;
+use crate::engine::durability::dependencies;
 use crate::engine::migration;
 use crate::engine::replication::feed;
 use crate::engine::stats::latency;
@@ -58,22 +59,30 @@ enum Ran {
 
 fn open_reply(core: &mut Core, id: ClientId) -> ReplyBuf {
     let (after, least) = (core.reply_after(), core.memory.reply_bytes_min());
-    match core.clients.get_mut(id) {
-        Some(client) => {
-            let open = client.output.take_open(after, least);
-            let bound = client.reply_bound(&core.config);
-            ReplyBuf::from_bytes(open, client.protocol).sharing().within(bound)
-        }
-        None => ReplyBuf::default(),
+    let Some(client) = core.clients.get_mut(id) else { return ReplyBuf::default() };
+    let open = client.output.take_open(after, least);
+    let (bound, protocol) = (client.reply_bound(&core.config), client.protocol);
+    if dependencies::tracks(core, id) {
+        dependencies::begin_batch(core, !open.is_empty());
+    }
+    ReplyBuf::from_bytes(open, protocol).sharing().within(bound)
+}
+
+/// The turn that the replies written for a client must wait for.
+fn reply_turn(core: &mut Core, id: ClientId) -> u64 {
+    if dependencies::tracks(core, id) {
+        dependencies::end_batch(core, id)
+    } else {
+        core.reply_after()
     }
 }
 
 /// Queues the replies written for a client, or disconnects it if they exceed its output limit.
 fn close_reply(core: &mut Core, id: ClientId, mut reply: ReplyBuf) {
+    let after = reply_turn(core, id);
     if let Some(bytes) = reply.overflow() {
         return core.cut_for_output(id, bytes);
     }
-    let after = core.reply_after();
     if let Some(client) = core.clients.get_mut(id) {
         let (bytes, values) = reply.take_parts();
         client.output.put_open_with(bytes, values, after);
@@ -378,7 +387,7 @@ fn settle(
 
 /// Reserves a position in the client's output for a deferred reply.
 pub fn place_promise(core: &mut Core, id: ClientId, token: AnswerToken, reply: &mut ReplyBuf) {
-    let after = core.reply_after();
+    let after = reply_turn(core, id);
     let Some(client) = core.clients.get_mut(id) else { return };
     let (bytes, values) = reply.take_parts();
     client.output.put_open_with(bytes, values, after);

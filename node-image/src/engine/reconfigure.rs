@@ -40,6 +40,7 @@ pub(crate) fn put_in_force(
     mut config: Config,
     seen: &[Name],
 ) -> Result<(), CommandError> {
+    config.check_durability().map_err(|why| failed("holdfast-durability", &why))?;
     apply_outside(core, &mut config, seen)?;
     if seen.contains(&Name::Requirepass) {
         core.acl.forget_requirepass();

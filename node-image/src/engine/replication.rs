@@ -23,7 +23,7 @@ pub mod failover;
 pub(crate) mod features;
 pub mod feed;
 pub mod from_file;
-mod handshake;
+pub(crate) mod handshake;
 pub mod history;
 pub mod info;
 pub mod link;
@@ -45,9 +45,9 @@ use crate::base::effect_log::EntryKind;
 use crate::config::{Config, Name, TABLE};
 use crate::engine::clients::{ClientId, watch};
 use crate::engine::core::Core;
-use crate::engine::oom_score;
 use crate::engine::persistence::{self, boot};
 use crate::engine::scripting::sharing;
+use crate::engine::{durability, oom_score};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::CommandError;
 use history::{History, StreamId};
@@ -341,6 +341,7 @@ pub fn cron(core: &mut Core) {
     marks::on_idle(core);
     link::cron(core);
     feed::cron(core);
+    durability::cron(core);
     wait::cron(core);
     local_writes::cron(core);
     if core.now_ms - core.replication.reported_ms >= REPORT_MS {
@@ -440,11 +441,12 @@ pub fn facts(core: &Core) -> ReplicationFacts {
         link_up: is_in_sync(core),
         copy: copy(core),
         synced_replicas: replication.feed.synced(),
+        commit: core.durability.commit.report().clone(),
     }
 }
 
 /// Reports the replication state to the bus thread and updates the metrics.
-fn report(core: &mut Core) {
+pub(crate) fn report(core: &mut Core) {
     let facts = facts(core);
     let following = core.replication.following.as_ref();
     let lag = following.map_or(0, |following| following.lag_bytes());

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, mpsc};
 
 use holdfast_cluster::command::{ClusterCommand, Reply};
+use holdfast_cluster::commit::CommitRules;
 use holdfast_cluster::ready::SwitchoverResult;
 use holdfast_cluster::{
     CommandFacts, Pause, Published, ReplicationFacts, RoleChange, SlotMap, Ticket,
@@ -127,6 +128,8 @@ pub enum FromBus {
     Routing(Arc<SlotMap>),
     /// This node's new role.
     Role(RoleChange),
+    /// What durable mode requires has changed.
+    CommitRules(CommitRules),
     /// The write lease was regained after it had expired, or it has become required or no longer
     /// required.
     Leave {

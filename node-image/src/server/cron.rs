@@ -68,7 +68,7 @@ impl EventLoop {
 /// Removes expired keys, for at most a fraction of the time until the next tick.
 fn expire_keys(core: &mut Core, hz: i64) {
     // Expiring a key may add its old value to a snapshot's buffer.
-    if !core.expires_by_itself || snapshot::is_crowded(core) {
+    if !core.expires_by_itself || snapshot::is_crowded(core) || core.durability.is_blocked() {
         return;
     }
     let effort = core.config.int(Name::ActiveExpireEffort);

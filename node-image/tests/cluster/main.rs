@@ -7,6 +7,7 @@ mod atomic_migration;
 mod backup_agent;
 mod client;
 mod client_state;
+mod durable_mode;
 mod external;
 mod failover;
 mod flushes;

@@ -52,7 +52,7 @@ pub(crate) enum ControlCommand {
         /// `external-port`; 0 for none.
         port: u16,
     },
-    /// A CLUSTER command, or `HOLDFAST` with `ADOPT`, `SETSLOTS`, `SUPERSEDE` or `VOTERS`.
+    /// A CLUSTER command, or a `HOLDFAST` command for the cluster state machine.
     Cluster(ClusterCommand),
     /// `CLUSTER MIGRATESLOTS` and related commands.
     Migration(migration::MigrationCommand),
@@ -168,6 +168,9 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
         (b"supersede", [id]) => Ok(ControlRequest::Order(ControlCommand::Cluster(
             ClusterCommand::Supersede(node_id(id)?),
         ))),
+        (b"accept-loss", []) => {
+            Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::AcceptLoss)))
+        }
         (b"voters", ids) => voters(ids).map(ControlRequest::Order),
         (b"zone", [zone]) => Ok(ControlRequest::Order(ControlCommand::Zone(
             String::from_utf8_lossy(zone).into_owned(),

@@ -5,11 +5,11 @@
 //! a restart. nodes.conf does. If it allows another node to claim slots, a job was interrupted, and
 //! a new job resolves the outcome.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use holdfast_cluster::SlotMap;
+use holdfast_cluster::{Leaving, SlotMap};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::SlotSet;
@@ -78,10 +78,15 @@ impl Jobs {
             return;
         }
         self.me = routing.my_id;
-        for (target, leaving) in &routing.transit.leaving {
+        self.resolve(&routing.transit.leaving, self.shared.started_ms);
+    }
+
+    /// Closes slots that an earlier process or primary let these nodes claim, and asks the outcome.
+    pub(crate) fn resolve(&mut self, handoffs: &BTreeMap<NodeId, Leaving>, now_ms: u64) {
+        for (target, leaving) in handoffs {
             let slots = leaving.slots.clone();
             self.to_core.send(ToCore::Bus(FromBus::Keys(KeyRequest::Hold(slots.clone()))));
-            if let Err(error) = self.begin(slots, *target, self.shared.started_ms, true) {
+            if let Err(error) = self.begin(slots, *target, now_ms, true) {
                 // Without a job, the slots would stay closed forever.
                 tracing::error!("failed to resolve an interrupted slot migration: {error}");
                 std::process::abort();

@@ -169,6 +169,12 @@ impl Output {
         self.pushed_after > turn
     }
 
+    /// True if any pending output depends on a later turn than this one.
+    pub(crate) fn waits_beyond(&self, turn: u64) -> bool {
+        let waits = |one: &Segment| matches!(one, Segment::Bytes { after, .. } if *after > turn);
+        self.sealed.iter().any(waits) || !self.open.is_empty() && self.open_after > turn
+    }
+
     /// Skips empty segments: a write of zero bytes would look like a broken socket.
     fn push_sealed(&mut self, bytes: Bytes, after: u64) {
         if bytes.is_empty() {

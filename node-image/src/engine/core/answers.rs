@@ -17,7 +17,9 @@ impl Core {
     /// Delivers a deferred reply. An unknown token belongs to a client that has disconnected.
     pub fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
         let Some(id) = self.answers.remove(&token) else { return };
-        let after = self.reply_after();
+        // Such a reply exposes no data, unless it follows a write, as that of MIGRATE does.
+        let has_written = self.log.end() != self.turn_began_at || !self.unit.is_empty();
+        let after = if self.durability.applies() && !has_written { 0 } else { self.reply_after() };
         let Some(client) = self.clients.get_mut(id) else { return };
         let mut reply = ReplyBuf::new(client.protocol);
         if !client.waits_unanswered {

@@ -55,8 +55,8 @@ fn run_input(core: &mut Core, id: ClientId) -> bool {
     client.active_ms = now_ms;
     let (input, parser) = client.take_input();
     let start = client.input_start;
-    let reply = open_reply(core, id);
     core.executing = Some(id);
+    let reply = open_reply(core, id);
     let mut batch = Batch {
         id,
         input: &input,
@@ -71,8 +71,8 @@ fn run_input(core: &mut Core, id: ClientId) -> bool {
     let Batch { at, reply, parser, mut ahead, .. } = batch;
     ahead.clear();
     core.read_ahead = ahead;
-    core.executing = None;
     close_reply(core, id, reply);
+    core.executing = None;
     if let Some(client) = core.clients.get_mut(id) {
         client.put_back(input, at, parser);
         prefetch::compact(&mut client.input, &mut client.input_start);

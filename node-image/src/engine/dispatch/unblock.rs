@@ -14,6 +14,7 @@ use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_repl
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::core::Core;
+use crate::engine::durability::dependencies;
 use crate::engine::{acl, persistence, replication};
 use crate::messages::reply::CommandError;
 
@@ -45,6 +46,7 @@ pub(crate) fn retry_claimers(core: &mut Core) {
     if core.blocked.claimers.is_empty()
         || core.pauses.writes_paused(core.now_ms)
         || core.replication.is_replica()
+        || core.durability.is_blocked()
         || replication::refuse_write(core).or_else(|| persistence::refuse_write(core)).is_some()
     {
         return;
@@ -163,6 +165,9 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
     let (db, command) = (blocked.db, blocked.command);
     core.current_slot =
         if core.is_cluster() { super::checks::first_slot(command, &args) } else { None };
+    if core.standalone.is_on() {
+        dependencies::note_broad_write(core);
+    }
     // Its permissions may have been revoked while it was blocked.
     if let Err(denied) = acl::check(core, id, command, &args, "toplevel") {
         let error = acl::refusal_for(core, id, denied, command, "NOPERM");

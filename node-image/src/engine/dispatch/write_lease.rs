@@ -18,6 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::clients::{ClientId, ClientKind};
 use crate::engine::core::Core;
+use crate::engine::durability;
 
 /// The command thread's state for the write lease.
 #[derive(Debug, Default)]
@@ -33,7 +34,7 @@ pub(crate) fn on_news(core: &mut Core, is_needed: bool) {
     core.leave.is_needed = is_needed;
 }
 
-fn has_leave(core: &Core) -> bool {
+pub(crate) fn has_leave(core: &Core) -> bool {
     let leave = &core.shared.leave;
     match leave.until_ms.load(Relaxed) {
         u64::MAX => !core.leave.is_needed,
@@ -46,6 +47,7 @@ pub(crate) fn on_turn(core: &mut Core) {
     let leave = has_leave(core);
     // During a switchover, the primary keeps its lease for a while, only to confirm earlier writes.
     let may_write = leave && !(core.leave.is_needed && core.pauses.is_handing_over());
+    let may_write = durability::begin_turn(core, leave) && may_write;
     // While the cluster is down, commands get an error instead of waiting.
     if core.pauses.set_lease(!may_write && core.routing.ok) {
         core.choose_expiry_rule();

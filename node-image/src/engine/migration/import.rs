@@ -282,7 +282,7 @@ pub(super) fn on_turn(core: &mut Core) {
         return;
     }
     note_clients(core);
-    let released = core.log.released();
+    let released = core.safe_offset();
     if persistence::owes_base(core) || migration_held_at(&core.shared) == 3 {
         return;
     }

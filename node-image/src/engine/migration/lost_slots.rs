@@ -76,7 +76,9 @@ impl LostSlots {
 
 /// Schedules the keys of these slots for deletion. A replica waits for its primary's DELs.
 pub(crate) fn lose(core: &mut Core, slots: &SlotSet) {
-    if core.replication.is_replica() {
+    // The shard's record may yet turn out to list the slots. They remain strays until then.
+    let is_unconfirmed = core.durability.applies() && !core.durability.commit.is_confirmed();
+    if core.replication.is_replica() || is_unconfirmed {
         return;
     }
     // A client that watches one of the keys would miss changes on the new owner.

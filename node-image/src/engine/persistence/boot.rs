@@ -23,8 +23,8 @@ use crate::disk::load::{LoadError, LoadOptions, Loaded, Loader, LogEnd};
 use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
-use crate::engine::replication;
 use crate::engine::scripting::functions::Existing;
+use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
 
 /// Time for loading between two turns of the event loop.
@@ -423,7 +423,8 @@ fn announce(core: &mut Core, found: bool) {
         }
     }
     held_output::hold(core);
-    core.to_bus.send(ToBus::Booted { has_data_mark: is_bereft, keys });
+    let has_data_mark = durability::was_truncated(core) || is_bereft;
+    core.to_bus.send(ToBus::Booted { has_data_mark, keys });
 }
 
 pub(super) fn append_info(core: &Core, out: &mut String) {

@@ -12,7 +12,7 @@
 //! Safe means written under `appendfsync everysec` and `no`, and synced under `always`. While the
 //! disk rejects writes, nothing becomes safe and write commands are refused, so reads do not wait.
 //! Reads also stop waiting once the disk has made no progress for a few seconds; writes and pushes
-//! continue to wait.
+//! continue to wait. In durable mode, safe also means committed, and reads never stop waiting.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
@@ -55,8 +55,17 @@ impl Core {
     /// The turn that output made now must wait for; 0 when it need not wait.
     pub fn reply_after(&self) -> u64 {
         let held = &self.persistence.held;
-        let waits = self.log.holds_replies() && !held.is_busy && !is_refused(self);
-        if waits { held.ended + 1 } else { 0 }
+        let waits = self.log.holds_replies() && !is_refused(self) || self.durability.applies();
+        if waits && !held.is_busy { self.current_turn() } else { 0 }
+    }
+
+    pub(crate) fn current_turn(&self) -> u64 {
+        self.persistence.held.ended + 1
+    }
+
+    /// The offset up to which the log is as safe as the configuration demands.
+    pub(crate) fn safe_offset(&self) -> u64 {
+        self.log.released().min(self.durability.commit.offset())
     }
 
     /// The output of turns up to this one may leave.
@@ -124,7 +133,7 @@ pub(crate) fn end_turn(core: &mut Core) {
 }
 
 fn release(core: &mut Core) {
-    let (safe, held) = (core.log.released(), &mut core.persistence.held);
+    let (safe, held) = (core.safe_offset(), &mut core.persistence.held);
     let before = held.released;
     while let Some((turn, _)) = held.turns.front().filter(|(_, offset)| *offset <= safe) {
         held.released = *turn;
@@ -145,7 +154,7 @@ pub(crate) fn on_flushed(core: &mut Core, id: ClientId) {
         return;
     }
     // Only after a flush does `speaks_of_writes` cover the running turn.
-    let is_reader = is_replica || !client.speaks_of_writes;
+    let is_reader = is_replica || !client.speaks_of_writes && !core.durability.applies();
     if held.is_stalled && is_reader && !client.output.has_push_after(held.released) {
         client.output.wait_at_most(0);
         core.want_flush(id);
@@ -182,9 +191,17 @@ pub(crate) fn on_log_restarted(core: &mut Core) {
 
 /// The held writes may never reach the file. Their clients learn from a closed connection that the
 /// outcome is unknown.
-pub(super) fn abandon(core: &mut Core) {
+pub(crate) fn abandon(core: &mut Core) {
+    if core.safe_offset() >= core.log.end() && core.durability.applies() {
+        return;
+    }
     release_readers(core);
     let released = core.released_turn();
+    if core.durability.applies() {
+        // Including output behind a full socket or a deferred reply.
+        let held = core.clients.iter().filter(|client| client.output.waits_beyond(released));
+        held.map(|client| client.id).collect::<Vec<_>>().into_iter().for_each(|id| core.close(id));
+    }
     for id in take(&mut core.persistence.held.clients) {
         if core.clients.get(id).is_some_and(|client| is_held(client, released)) {
             core.close(id);
@@ -201,6 +218,9 @@ pub(super) fn abandon(core: &mut Core) {
 
 /// Output of turns that wrote nothing acknowledges nothing, and neither does that of a replica.
 fn release_readers(core: &mut Core) {
+    if core.durability.applies() {
+        return;
+    }
     let is_replica = core.replication.is_replica();
     for id in core.persistence.held.clients.clone() {
         let is_reader = |client: &&mut Client| is_replica || !client.speaks_of_writes;
@@ -211,10 +231,16 @@ fn release_readers(core: &mut Core) {
     }
 }
 
+/// True when output has waited for seconds without any progress.
+pub(crate) fn is_stalled(core: &Core) -> bool {
+    core.persistence.held.is_stalled
+}
+
 fn detect_stall(core: &mut Core) {
     let is_failing = core.persistence.has_failed() || is_refused(core);
     let held = &mut core.persistence.held;
-    if is_failing || held.turns.is_empty() || !core.log.holds_replies() {
+    let waits_for_disk = held.turns.front().is_some_and(|(_, end)| *end > core.log.released());
+    if is_failing || !waits_for_disk {
         (held.waiting_since_ms, held.is_stalled) = (None, false);
     } else if core.now_ms - *held.waiting_since_ms.get_or_insert(core.now_ms) >= STALLED_MS
         && !std::mem::replace(&mut held.is_stalled, true)

@@ -2,7 +2,7 @@
 //!
 //! REPLCONF ACK is sent once a second and on GETACK, which the primary sends for waiting clients.
 //! It is sent again once the AOF is durable up to the requested offset. Otherwise WAITAOF would
-//! wait up to a second longer.
+//! wait up to a second longer. In durable mode it follows every fsync, and names the replica's copy.
 
 use holdfast_wire::resp::request::encode;
 
@@ -35,6 +35,10 @@ pub(super) fn send_ack(core: &mut Core) {
     if let Some(durable) = &durable {
         words.extend(["FACK", durable]);
     }
+    let copy = core.durability.commit.acknowledges_as().map(|copy| copy.to_string());
+    if let Some(copy) = &copy {
+        words.extend(["HOLDFAST-COPY", copy]);
+    }
     send(core, encode(&words));
 }
 
@@ -50,7 +54,8 @@ pub(super) fn on_durable(core: &mut Core) {
     let durable = persistence::durable_offset(core);
     let Some(following) = &mut core.replication.following else { return };
     let reached = |until: &mut u64| durable.is_some_and(|durable| durable >= *until);
-    if following.acks.unsynced_until.take_if(reached).is_some() {
+    let is_awaited = following.is_streaming() && core.durability.commit.acknowledges_as().is_some();
+    if following.acks.unsynced_until.take_if(reached).is_some() || is_awaited {
         following.acks.is_wanted = true;
     }
 }

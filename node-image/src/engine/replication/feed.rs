@@ -88,6 +88,8 @@ pub struct Replica {
     pub acked_ms: i64,
     /// Offset up to which it reports its AOF as durable.
     pub synced: u64,
+    /// In durable mode: the ID of its copy, and the durable offset that it reported with it.
+    pub(crate) copy: Option<(u64, u64)>,
     /// Bytes written to it, and when that last changed. While `Waiting`, when the wait began.
     pub(super) progress: (u64, i64),
     /// When it was last sent a keepalive.
@@ -152,6 +154,7 @@ impl Feed {
                 acked: 0,
                 acked_ms: now_ms,
                 synced: 0,
+                copy: None,
                 progress: (0, now_ms),
                 nudged_ms: now_ms,
                 pace: (0, now_ms),
@@ -161,7 +164,7 @@ impl Feed {
         &mut self.replicas[place]
     }
 
-    pub(super) fn get_mut(&mut self, client: ClientId) -> Option<&mut Replica> {
+    pub(crate) fn get_mut(&mut self, client: ClientId) -> Option<&mut Replica> {
         self.replicas.iter_mut().find(|replica| replica.client == client)
     }
 

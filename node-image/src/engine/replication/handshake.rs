@@ -7,12 +7,13 @@ use holdfast_wire::resp::request::encode;
 
 use super::features::REDIS_8_CAPABILITY;
 use super::history::StreamId;
-use super::link::{Stage, begin_stream, send, take};
+use super::link::{PrimaryLink, Stage, begin_stream, drop_link, send, take};
 use super::receive::Receive;
 use super::{failover, feed};
 use crate::config::Name;
 use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
+use crate::engine::durability;
 
 /// Maximum length of a handshake reply.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -127,6 +128,13 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
+/// Ends the delay before the next attempt.
+pub(crate) fn retry_now(link: &mut PrimaryLink) {
+    if let Stage::Resting { until_ms } = &mut link.stage {
+        *until_ms = 0;
+    }
+}
+
 fn ask(core: &mut Core) {
     let id = core.replication.history.id();
     let next = core.log.end() + 1;
@@ -164,6 +172,13 @@ fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
                     line.escape_ascii()
                 ));
             };
+            let may_begin = core.durability.commit.begin_full_sync();
+            durability::advance(core);
+            if !may_begin {
+                tracing::info!("Leaving the in-sync set before a full resync replaces this copy.");
+                drop_link(core);
+                return Ok(());
+            }
             tracing::info!("Full resync from master: {id}:{offset}");
             tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
             let receive = Box::new(Receive::new(&core.store, Arc::clone(&core.config)));
@@ -182,6 +197,7 @@ fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
                 feed::close_all(core);
             }
             tracing::info!("Successful partial resynchronization with master.");
+            core.durability.commit.resume_stream();
             begin_stream(core);
             Ok(())
         }

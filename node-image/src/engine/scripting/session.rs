@@ -355,6 +355,9 @@ impl Host for Session<'_, '_> {
         const NONE: u8 = 0;
         const ALL: u8 = 3;
         match wanted {
+            NONE if self.ctx.core.durability.applies() => {
+                Some("Durable mode replicates every write.")
+            }
             NONE | ALL => {
                 self.rules.replicates = wanted == ALL;
                 None

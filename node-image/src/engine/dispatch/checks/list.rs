@@ -15,6 +15,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure;
 use crate::engine::dispatch::fast_path::PlainRequest;
 use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::durability::{Verdict, dependencies};
 use crate::engine::keyspace::eviction;
 use crate::engine::persistence::{self, snapshot};
 use crate::engine::replication::receive::memory_limit;
@@ -55,6 +56,7 @@ pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(
     visit(STALE_REPLICA)?;
     visit(LISTENING_CLIENT)?;
     visit(TRANSACTION)?;
+    visit(DURABILITY)?;
     visit(PAUSE)?;
     visit(BACKPRESSURE)?;
     visit(LARGE_COPY)
@@ -279,6 +281,45 @@ const TRANSACTION: Check = Check {
     decide: |_, request| if request.is_queued() { Err(Stop::Queue) } else { Ok(()) },
     is_idle: |_, client| client.multi.is_none(),
     passes: None,
+};
+
+/// A primary in durable mode. It also notes which writes the reply could expose.
+const DURABILITY: Check = Check {
+    decide: |core, request| {
+        if !core.durability.applies() || !request.is_external() {
+            return Ok(());
+        }
+        let Command { name, container, flags, keys, .. } = *request.command;
+        let has_other_keys =
+            ["eval", "fcall", "exec", "sort"].iter().any(|it| name.starts_with(it));
+        let uses_data = request.may_write()
+            || request.some_have.has(Flags::READONLY)
+            || has_other_keys
+            || !keys.is_empty() && !flags.has(Flags::PUBSUB)
+            || matches!(
+                (container, name),
+                ("function", "list" | "dump") | ("cluster", "countkeysinslot" | "getkeysinslot")
+            );
+        if !uses_data {
+            return Ok(());
+        }
+        let slot = request.slot.filter(|_| !has_other_keys && name != "clusterscan");
+        let is_uncommitted = dependencies::last_write(core, slot) > core.released_turn();
+        match core.durability.admit(request.may_write() || is_uncommitted) {
+            Verdict::Run => dependencies::note_use(core, slot),
+            Verdict::Wait => return Err(Stop::Wait),
+            Verdict::Refuse(text) => return refuse_if(true, text),
+        }
+        Ok(())
+    },
+    is_idle: |core, _| !core.durability.is_blocked(),
+    passes: Some(|core, request| {
+        if core.durability.applies() {
+            let is_one_slot = request.command.has_one_key() || !core.standalone.is_on();
+            dependencies::note_use(core, request.slot.filter(|_| is_one_slot));
+        }
+        true
+    }),
 };
 
 const PAUSE: Check = Check {

@@ -1,0 +1,198 @@
+//! Durable mode on the command thread: feeds the commit rule, and admits commands by it.
+//!
+//! ```text
+//!   serving ── no lease, no confirmation or too few copies ──> commands wait ──> errors
+//! ```
+//!
+//! The rule itself is `holdfast_cluster::commit`. Only `persistence/held_output.rs` releases output,
+//! and `dependencies.rs` decides what each reply waits for.
+
+pub(crate) mod dependencies;
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use holdfast_cluster::Millis;
+use holdfast_cluster::commit::{Commit, CommitRules, LogState};
+use holdfast_wire::bus::in_sync::Member;
+
+use crate::base::durable;
+use crate::disk::TRUNCATED_MARK;
+use crate::engine::core::Core;
+use crate::engine::dispatch::write_lease;
+use crate::engine::persistence::{self, boot, held_output};
+use crate::engine::replication::{self, ack, feed::Replica, handshake};
+use crate::messages::bus::ToBus;
+
+/// How long commands wait for missing copies, before they fail.
+const COPIES_MS_MAX: u64 = 2000;
+/// The same for a lease and its confirmation, which a voter's restart can delay by over a second.
+const LEASE_MS_MAX: u64 = 5000;
+
+const NO_COPIES: &str = "NOREPLICAS Not enough in-sync copies to commit; see holdfast-min-copies";
+const NOT_CONFIRMED: &str =
+    "CLUSTERDOWN This primary cannot confirm that it has every acknowledged write";
+
+/// The command thread's state of durable mode.
+#[derive(Debug, Default)]
+pub(crate) struct Durability {
+    pub(crate) commit: Commit,
+    dependencies: dependencies::Dependencies,
+    /// This turn may run commands that use the data.
+    may_serve: bool,
+    blocked_since_ms: Option<u64>,
+    is_failing: bool,
+    /// A switchover waits until the log is committed.
+    is_draining: bool,
+    /// The end offset and time of each turn whose writes are not committed.
+    uncommitted: VecDeque<(u64, Instant)>,
+    /// The mark of a truncated file, and the copy ID that must be gone before it is deleted.
+    truncated: Option<(PathBuf, Option<u64>)>,
+}
+
+/// What happens to a command that uses the data.
+pub(crate) enum Verdict {
+    Run,
+    Wait,
+    Refuse(&'static str),
+}
+
+impl Durability {
+    /// True on a primary in durable mode.
+    #[inline]
+    pub(crate) fn applies(&self) -> bool {
+        self.commit.applies()
+    }
+
+    /// True while a new write could not be committed.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.applies() && (!self.may_serve || self.blocked_since_ms.is_some())
+    }
+
+    /// True while clients get errors instead of waiting.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing
+    }
+
+    /// `needs_commit` is true for a write, and for a read of uncommitted data.
+    pub(crate) fn admit(&self, needs_commit: bool) -> Verdict {
+        match (self.may_serve, self.is_failing) {
+            (true, _) if !needs_commit || !self.is_blocked() => Verdict::Run,
+            (_, false) => Verdict::Wait,
+            (true, true) => Verdict::Refuse(NO_COPIES),
+            (false, true) => Verdict::Refuse(NOT_CONFIRMED),
+        }
+    }
+}
+
+pub(crate) fn on_rules(core: &mut Core, rules: CommitRules) {
+    let commit = &mut core.durability.commit;
+    let (was_confirmed, acknowledged_as) = (commit.is_confirmed(), commit.acknowledges_as());
+    let awaited_release = commit.awaits_release();
+    commit.set_rules(rules);
+    if awaited_release && !commit.awaits_release() {
+        core.replication.following.iter_mut().for_each(handshake::retry_now);
+    }
+    let is_new_copy = commit.acknowledges_as() != acknowledged_as;
+    if commit.is_confirmed() && !was_confirmed {
+        dependencies::reset(core);
+    }
+    if is_new_copy && replication::is_in_sync(core) {
+        ack::want(core);
+    }
+}
+
+/// True if `check-aof --fix` has discarded data, so that this copy must leave the in-sync set.
+pub(crate) fn was_truncated(core: &mut Core) -> bool {
+    let mark = Some(persistence::names(&core.config).path(TRUNCATED_MARK)).filter(|it| it.exists());
+    core.durability.truncated = mark.map(|mark| (mark, core.durability.commit.copy()));
+    core.durability.truncated.is_some() && core.config.is_durable()
+}
+
+/// This primary has been replaced. Its successor may lack what is not committed.
+pub(crate) fn on_successor(core: &mut Core) {
+    if core.durability.commit.offset() < core.log.end() {
+        held_output::abandon(core);
+    }
+    core.durability.uncommitted.clear();
+}
+
+/// Reports the final offset of a switchover once it is committed. The successor acknowledges
+/// nothing after that, and waiting clients would be disconnected.
+pub(crate) fn report_pause(core: &mut Core) {
+    let (offset, is_paused) = (core.log.end(), core.pauses.is_handing_over());
+    core.durability.is_draining = is_paused && core.durability.commit.offset() < offset;
+    if is_paused && !core.durability.is_draining {
+        core.to_bus.send(ToBus::WritesPaused { offset });
+    }
+}
+
+/// Decides whether this turn serves. Returns false if it must not even expire or evict a key.
+pub(crate) fn begin_turn(core: &mut Core, has_lease: bool) -> bool {
+    if !core.durability.applies() {
+        (core.durability.blocked_since_ms, core.durability.is_failing) = (None, false);
+        return true;
+    }
+    let (now_ms, is_switchover) = (core.shared.clock.now_ms(), core.pauses.is_handing_over());
+    let (is_stalled, is_loading) = (held_output::is_stalled(core), boot::is_loading(core));
+    let state = &mut core.durability;
+    state.may_serve = state.commit.may_serve(has_lease) && !is_switchover;
+    let cannot_commit = !state.may_serve || state.commit.lacks_copies() || is_stalled;
+    let is_blocked = cannot_commit && !is_switchover && !is_loading;
+    state.blocked_since_ms = is_blocked.then(|| state.blocked_since_ms.unwrap_or(now_ms));
+    let wait_ms = if state.may_serve { COPIES_MS_MAX } else { LEASE_MS_MAX };
+    let is_failing = state.blocked_since_ms.is_some_and(|since| now_ms - since >= wait_ms);
+    if !std::mem::replace(&mut state.is_failing, is_failing) && is_failing {
+        let error = if state.may_serve { NO_COPIES } else { NOT_CONFIRMED };
+        tracing::warn!("Durable mode is refusing writes: {error}.");
+    }
+    state.may_serve
+}
+
+/// Advances the committed offset. Called when the turn's log is complete.
+pub(crate) fn end_turn(core: &mut Core) {
+    if core.durability.applies() {
+        if dependencies::note_writes(core) {
+            core.durability.uncommitted.push_back((core.log.end(), Instant::now()));
+        }
+        advance(core);
+    }
+    if core.durability.is_draining {
+        report_pause(core);
+    }
+}
+
+/// Updates the commit rule, and tells the bus thread what has changed.
+pub(crate) fn advance(core: &mut Core) {
+    let ack = |one: &Replica| Some((Member { node: one.node_id?, copy: one.copy?.0 }, one.copy?.1));
+    let acks: Vec<_> = core.replication.feed.with_copy().filter_map(ack).collect();
+    // A replica that is about to exit must not be elected.
+    let is_absent =
+        boot::is_loading(core) || core.replication.is_replica() && core.shutdown.has_closed();
+    let synced = persistence::durable_offset(core).filter(|_| !is_absent);
+    let (now, log) = (Millis(core.shared.clock.now_ms()), LogState { end: core.log.end(), synced });
+    let Durability { commit, uncommitted, .. } = &mut core.durability;
+    let is_news = commit.advance(now, log, &acks);
+    while let Some((_, began)) = uncommitted.pop_front_if(|(end, _)| *end <= commit.offset()) {
+        core.shared.stats.commit_seconds.observe(began.elapsed());
+    }
+    if is_news {
+        replication::report(core);
+    }
+}
+
+/// Periodic work, run several times a second.
+pub(crate) fn cron(core: &mut Core) {
+    advance(core);
+    if core.durability.is_failing {
+        held_output::abandon(core);
+        write_lease::give_up(core);
+    }
+    let Durability { commit, truncated, .. } = &mut core.durability;
+    if let Some((mark, _)) = truncated.take_if(|(_, copy)| copy.is_none() || *copy != commit.copy())
+        && let Err(error) = durable::remove(&mark)
+    {
+        tracing::warn!("failed to delete {}: {error}", mark.display());
+    }
+}

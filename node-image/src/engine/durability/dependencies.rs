@@ -1,0 +1,123 @@
+//! Which event loop turn a client's replies wait for in durable mode.
+//!
+//! ```text
+//!   a batch that writes                    the current turn
+//!   a read of one slot                     the last turn that wrote to that slot
+//!   a script, EXEC, SORT, SCAN, DBSIZE     the last turn that wrote anything
+//!   PING, INFO, errors, redirects          nothing
+//! ```
+//!
+//! Pushed messages and the replies of unblocked clients always wait for the current turn.
+
+use holdfast_wire::slot::{SLOTS, Slot};
+
+use crate::base::effect_log::EntryKind;
+use crate::engine::clients::ClientId;
+use crate::engine::core::Core;
+use crate::engine::dispatch::write_lease;
+
+/// The last writing turn of each slot, and what the running batch has used.
+#[derive(Debug, Default)]
+pub(super) struct Dependencies {
+    by_slot: Vec<u64>,
+    /// The last turn with a write whose slots are unknown.
+    of_all: u64,
+    /// The last turn with any write.
+    of_any: u64,
+    /// The log is reflected in these up to this offset.
+    noted_until: u64,
+    batch: Batch,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Batch {
+    /// The end of the log when it began.
+    began_at: u64,
+    /// The turn that it waits for, if it has used the data.
+    turn: Option<u64>,
+    is_broad: bool,
+    /// Part of it ran before CLIENT DURABILITY OFF.
+    began_durable: bool,
+}
+
+/// This node has begun to serve. Any slot may have writes that are not committed.
+pub(super) fn reset(core: &mut Core) {
+    let (turn, by_slot) = (core.current_turn(), vec![0; usize::from(SLOTS)]);
+    core.durability.dependencies =
+        Dependencies { by_slot, of_all: turn, of_any: turn, ..Dependencies::default() };
+}
+
+/// Notes the log entries since the last call. True if this turn has written.
+pub(super) fn note_writes(core: &mut Core) -> bool {
+    let (turn, state) = (core.current_turn(), &mut core.durability.dependencies);
+    let from = std::mem::replace(&mut state.noted_until, core.log.end());
+    let entries = core.log.turn().iter().rev().take_while(|entry| entry.range.start >= from);
+    for entry in entries.filter(|entry| entry.kind == EntryKind::Effect) {
+        let of_slot = entry.slot.and_then(|slot| state.by_slot.get_mut(usize::from(slot.0)));
+        *of_slot.unwrap_or(&mut state.of_all) = turn;
+        state.of_any = turn;
+    }
+    state.of_any == turn
+}
+
+/// A command may have written to other slots than the one that its log entry names.
+pub(crate) fn note_broad_write(core: &mut Core) {
+    let (turn, state) = (core.current_turn(), &mut core.durability.dependencies);
+    (state.of_all, state.of_any) = (turn, turn);
+}
+
+/// The last turn that wrote to a slot, or with `None` to any.
+#[inline]
+pub(crate) fn last_write(core: &Core, slot: Option<Slot>) -> u64 {
+    let state = &core.durability.dependencies;
+    let of_slot = slot.and_then(|slot| state.by_slot.get(usize::from(slot.0)));
+    of_slot.map_or(state.of_any, |turn| state.of_all.max(*turn))
+}
+
+/// A client's batch begins. `continues` means that its buffer has output of the current turn.
+pub(crate) fn begin_batch(core: &mut Core, continues: bool) {
+    note_writes(core);
+    let turn = continues.then(|| core.current_turn());
+    core.durability.dependencies.batch =
+        Batch { began_at: core.log.end(), turn, ..Batch::default() };
+}
+
+/// The batch uses the keys of a slot, or with `None` any key.
+#[inline]
+pub(crate) fn note_use(core: &mut Core, slot: Option<Slot>) {
+    let (turn, batch) = (last_write(core, slot), &mut core.durability.dependencies.batch);
+    batch.turn = batch.turn.max(Some(turn));
+    batch.is_broad |= slot.is_none();
+}
+
+/// True while the running batch, and not one that interrupts a script, is tracked here.
+pub(crate) fn tracks(core: &Core, id: ClientId) -> bool {
+    core.durability.applies() && core.executing == Some(id) && core.scripts.running.is_none()
+}
+
+/// The turn that the replies of the batch so far must wait for.
+pub(crate) fn end_batch(core: &mut Core, id: ClientId) -> u64 {
+    let batch = core.durability.dependencies.batch;
+    let has_written = core.log.end() != batch.began_at || !core.unit.is_empty();
+    if has_written && batch.is_broad {
+        note_broad_write(core);
+    }
+    // The process may have stalled since the turn began, and read the request after its lease.
+    if batch.turn.is_some() && !write_lease::has_leave(core) {
+        write_lease::speaks_of_writes(core, id);
+    }
+    match core.clients.get(id) {
+        Some(client) if client.skips_commit && !batch.began_durable => 0,
+        _ if has_written => core.current_turn(),
+        _ => batch.turn.unwrap_or(0),
+    }
+}
+
+/// CLIENT DURABILITY. Earlier commands of the same batch keep their guarantee.
+pub(crate) fn set_skips_commit(core: &mut Core, id: ClientId, skips: bool) {
+    let batch = &mut core.durability.dependencies.batch;
+    if let Some(client) = core.clients.get_mut(id) {
+        batch.began_durable |= !client.skips_commit && batch.turn.is_some();
+        client.skips_commit = skips;
+    }
+}

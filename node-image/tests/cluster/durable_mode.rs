@@ -1,0 +1,176 @@
+//! Durable mode: nothing uncommitted is exposed, and only an in-sync copy becomes primary.
+
+use std::process::Command;
+use std::time::Duration;
+
+use holdfast_testkit::{eventually, programs};
+
+use super::arbiters::add_arbiters;
+use super::client::{Connection, Writer};
+use super::nodes::{Cluster, Server};
+
+const AOF: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+
+fn await_copies(node: &Server, copies: &str) {
+    eventually("the copies are in sync", || node.info("holdfast_in_sync_copies") == copies);
+}
+
+/// A primary with one key, its replica, and their arbiters.
+fn shard(extra: &[&str]) -> (Cluster, Cluster) {
+    let cluster =
+        Cluster::create(1, 1, &[&AOF, &["--holdfast-durability", "sync"][..], extra].concat());
+    let arbiters = add_arbiters(&cluster);
+    eventually("a write is committed", || cluster.nodes[0].ask("SET old 1") == "OK");
+    await_copies(&cluster.nodes[0], "2");
+    (cluster, arbiters)
+}
+
+fn send(node: &Server, line: &str) -> Connection {
+    let mut connection = Connection::open(node.port).unwrap();
+    connection.send(&line.split(' ').collect::<Vec<_>>()).unwrap();
+    connection
+}
+
+#[test]
+fn an_uncommitted_write_is_exposed_to_nobody() {
+    let (cluster, _arbiters) =
+        shard(&["--holdfast-min-copies", "2", "--notify-keyspace-events", "KA"]);
+    let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
+    let mut subscriber = send(primary, "SUBSCRIBE __keyspace@0__:list");
+    let mut cache = send(primary, "HELLO 3");
+    let mut writer = send(primary, "CLIENT DURABILITY OFF");
+    for connection in [&mut subscriber, &mut cache, &mut writer] {
+        connection.read().unwrap();
+    }
+    assert_eq!([cache.text("CLIENT TRACKING ON"), cache.text("LLEN list")], ["OK", "0"]);
+    let popper = send(primary, "BLPOP list 0");
+    eventually("it blocks", || primary.ask("INFO clients").contains("blocked_clients:1"));
+
+    replica.signal("STOP");
+    assert_eq!(writer.text("RPUSH list a b"), "2");
+    let lines = [
+        "SET new 1",
+        "LLEN list",
+        "DBSIZE",
+        "SCAN 0",
+        "EVAL_RO return(redis.call('llen','list')) 0",
+    ];
+    let requests = lines.map(|line| send(primary, line));
+    assert_eq!(primary.ask("GET old"), "1");
+    for mut connection in requests.into_iter().chain([subscriber, cache, popper]) {
+        // It is closed if the request had run, and refused if it came after the replica's timeout.
+        let reply = connection.read();
+        assert!(reply.iter().all(|text| text.contains("NOREPLICAS")), "{reply:?}");
+    }
+    for line in ["SET other 1", "LLEN list"] {
+        assert!(primary.ask(line).contains("NOREPLICAS Not enough in-sync copies"), "{line}");
+    }
+    assert_eq!([primary.ask("GET old"), primary.ask("PING")], ["1", "PONG"]);
+    assert_eq!(primary.info("holdfast_in_sync_copies"), "1");
+
+    replica.signal("CONT");
+    eventually("the write is committed", || primary.ask("LLEN list") == "1");
+}
+
+#[test]
+fn a_write_to_several_slots_holds_back_reads_of_each_in_standalone_mode() {
+    let (cluster, _arbiters) = shard(&["--holdfast-min-copies", "2"]);
+    let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
+    assert_eq!(primary.ask("CONFIG SET holdfast-mode standalone"), "OK");
+    let mut writer = primary.open();
+    assert_eq!(writer.text("CLIENT DURABILITY OFF"), "OK");
+    replica.signal("STOP");
+    assert_eq!(writer.text("MSET a 1 b 1"), "OK");
+    let reply = send(primary, "GET b").read();
+    assert!(reply.iter().all(|text| text.contains("NOREPLICAS")), "{reply:?}");
+}
+
+#[test]
+fn a_replica_that_missed_a_write_is_promoted_only_by_accepting_the_loss() {
+    let (mut cluster, _arbiters) = shard(&[]);
+    let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    for node in [&primary, &replica] {
+        assert!(node.control().text("HOLDFAST ACCEPT-LOSS").contains("not waiting"));
+    }
+    replica.kill();
+    assert_eq!(primary.ask("SET new 1"), "OK");
+    primary.kill();
+    replica.restart();
+    eventually("it is refused", || {
+        replica.ask("CLUSTER FAILOVER TAKEOVER").contains("in-sync set")
+    });
+    std::thread::sleep(Duration::from_secs(2));
+    assert_ne!(replica.state().primary_id, "");
+
+    eventually("it is accepted", || replica.control().text("HOLDFAST ACCEPT-LOSS") == "OK");
+    eventually("it serves", || replica.ask("SET later 1") == "OK");
+    primary.restart();
+    await_copies(replica, "2");
+    assert_eq!(
+        ["old", "new", "later"].map(|key| replica.ask(&format!("EXISTS {key}"))),
+        ["1", "0", "1"]
+    );
+}
+
+#[test]
+fn a_primary_whose_file_was_truncated_yields_to_its_replica() {
+    let (mut cluster, _arbiters) = shard(&["--holdfast-min-copies", "2"]);
+    let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    let file = primary.dir.join("appendonlydir/appendonly.aof.1.incr.aof");
+    let before = format!("--before={}", file.metadata().unwrap().len());
+    assert_eq!(primary.ask("SET new 1"), "OK");
+    replica.kill();
+    primary.kill();
+    let fix =
+        Command::new(programs::node()).args(["check-aof", "--fix", &before]).arg(&file).output();
+    assert!(fix.unwrap().status.success());
+    primary.restart();
+    replica.restart();
+    eventually("the replica serves the write", || replica.ask("GET new") == "1");
+    eventually("the mark is gone", || !file.with_file_name("truncated").exists());
+}
+
+#[test]
+fn the_mode_switches_on_and_off_under_writes_a_migration_and_a_switchover() {
+    let cluster = Cluster::create(3, 1, &AOF);
+    let (nodes, writer) = (&cluster.nodes, Writer::start(&cluster.ports()));
+    let switch = |mode: &str| {
+        for node in nodes {
+            assert_eq!(node.ask(&format!("CONFIG SET holdfast-durability {mode}")), "OK");
+        }
+        eventually("it applies", || nodes.iter().all(|it| it.info("holdfast_durability") == mode));
+    };
+    switch("sync");
+    nodes[..3].iter().for_each(|node| await_copies(node, "2"));
+    let target = nodes[1].id();
+    assert!(
+        nodes[0].ask(&format!("CLUSTER SETSLOT 0 MIGRATING {target}")).contains("durable mode")
+    );
+    assert_eq!(nodes[0].ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 999 NODE {target}")), "OK");
+    eventually("the slots have moved", || nodes[0].state().slots[0].0 == 1000);
+    nodes[4].switch_over();
+    await_copies(&nodes[4], "2");
+    assert_eq!(nodes[4].state().slots[0], (0, 999));
+    eventually("enough is written", || nodes[4].state().keys > 100);
+    switch("async");
+    writer.finish(&cluster.ports());
+}
+
+#[test]
+fn what_would_break_the_promise_is_refused() {
+    let (cluster, _arbiters) = shard(&[]);
+    let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
+    for (node, line, error) in [
+        (primary, "CONFIG SET appendfsync everysec", "sync needs appendfsync always"),
+        (replica, "CONFIG SET appendonly no", "sync needs appendonly yes"),
+        (primary, "EVAL redis.set_repl(redis.REPL_NONE) 0", "replicates every write"),
+        (replica, "CLUSTER RESET", "holds an in-sync copy"),
+    ] {
+        assert!(node.ask(line).contains(error), "{line}");
+    }
+    eventually("it has left the set", || replica.ask("CLUSTER RESET") == "OK");
+    assert_eq!(primary.ask("ACL SETUSER app on nopass ~* +@all -@dangerous"), "OK");
+    let mut client = primary.open();
+    assert_eq!(client.text("AUTH app any"), "OK");
+    assert!(client.text("CLIENT DURABILITY OFF").contains("NOPERM"));
+}
