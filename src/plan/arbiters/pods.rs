@@ -57,16 +57,17 @@ pub(super) fn replace(context: &Context<'_>, is_desired: bool, plan: &mut Plan) 
             plan.steps.push(delete(pod, "the arbiter has the state of an earlier cluster"));
         }
     }
+    // A terminating arbiter still responds and votes, so nothing else reports it.
+    if outdated(context).next().is_some() {
+        let message = "the arbiters are replaced one at a time, after the other pods".to_owned();
+        plan.wait(WaitingFor::Update, &arbiters_name(&context.cluster.name), message);
+    }
     let outdated: Vec<_> = outdated(context).filter(|pod| !pod.deleting).collect();
     // Replacing a pod that does not vote costs nothing.
     let votes = |pod: &PodFact| voting.voters.has_arbiters() && !cannot_start(pod);
     if what_cannot_be_mounted(context).is_none() {
         let idle = outdated.iter().filter(|pod| !votes(pod));
         plan.steps.extend(idle.map(|pod| delete(pod, "its revision is outdated")));
-    }
-    if !outdated.is_empty() {
-        let message = "the arbiters are replaced one at a time, after the other pods".to_owned();
-        plan.wait(WaitingFor::Update, &arbiters_name(&context.cluster.name), message);
     }
     let is_calm = voting.is_complete()
         && pods.iter().all(|pod| pod.ready && !pod.deleting)

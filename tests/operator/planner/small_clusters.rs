@@ -285,3 +285,12 @@ fn a_node_in_another_mode_does_not_drain_a_sharded_cluster() {
     world.nodes.values_mut().next().unwrap().mode = ClientMode::Transition;
     assert_eq!(plan_of(&mut world).steps, []);
 }
+
+#[test]
+fn an_update_is_not_over_while_the_last_outdated_arbiter_terminates() {
+    let mut world = standalone();
+    assert_eq!(condition(&mut world, "Ready"), "True AllViewsAgree");
+    let last = world.arbiters.pods.values_mut().next().unwrap();
+    (last.revision, last.deleting) = ("outdated".to_owned(), true);
+    assert_eq!(condition(&mut world, "Ready"), "False NotConverged");
+}
