@@ -77,6 +77,7 @@ spec:
                       Runs the arbiters, so that one or two shards fail over without the operator, even when a
                       Kubernetes node crashes or is cut off. There are none with three or more shards, or without
                       replicas. Defaults to `status.arbitersByDefault`, which is true for new clusters.
+                      `durability.mode: Sync` enables them.
                     type: boolean
                   resources:
                     description: |-
@@ -933,6 +934,11 @@ spec:
                     enum:
                     - none (the operator manages the nodes through it)
                     x-kubernetes-preserve-unknown-fields: true
+                  holdfast-durability:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.durability instead)
+                    x-kubernetes-preserve-unknown-fields: true
                   holdfast-lease-ms:
                     description: Not allowed.
                     enum:
@@ -957,6 +963,11 @@ spec:
                     description: Not allowed.
                     enum:
                     - none (set spec.rebalance.bandwidthPerSecond instead)
+                    x-kubernetes-preserve-unknown-fields: true
+                  holdfast-min-copies:
+                    description: Not allowed.
+                    enum:
+                    - none (set spec.durability instead)
                     x-kubernetes-preserve-unknown-fields: true
                   holdfast-mode:
                     description: Not allowed.
@@ -1682,6 +1693,33 @@ spec:
                 - Delete
                 - Protect
                 type: string
+              durability:
+                default:
+                  mode: Async
+                description: Whether a failover can lose acknowledged writes.
+                properties:
+                  minCopies:
+                    description: |-
+                      The in-sync copies, including the primary, that a shard needs to accept writes in `Sync`
+                      mode. At most `replicasPerShard` + 1; with that value, writes fail whenever a pod is down.
+                      Applied without a restart. Defaults to 1 with up to one replica, and to 2 with more.
+                    format: int32
+                    maximum: 6.0
+                    minimum: 1.0
+                    type: integer
+                  mode:
+                    default: Async
+                    description: |-
+                      With `Async`, a failover can lose the latest writes. With `Sync`, a write is acknowledged
+                      once every in-sync copy has it on disk, and only such a copy can become primary. `Sync`
+                      requires `storage`. It overrides `persistence` with `mode: aof` and `fsync: always`, and
+                      enables the arbiters. A change restarts no pod if `persistence.mode` is `aof`, and otherwise
+                      triggers a rolling restart. Defaults to `Async`.
+                    enum:
+                    - Async
+                    - Sync
+                    type: string
+                type: object
               failover:
                 default:
                   failback: Auto
@@ -1756,7 +1794,7 @@ spec:
                 description: |-
                   Stops all pods and keeps their volumes. Set it back to false to start the cluster with its
                   data. Other edits made meanwhile are applied after that. Requires a `persistence.mode` other
-                  than `none`. Defaults to false.
+                  than `none`, or `durability.mode: Sync`. Defaults to false.
                 type: boolean
               image:
                 default:
@@ -5248,7 +5286,7 @@ spec:
               rule: '!has(self.tls) || !self.tls.bus || (has(self.networking.clusterDomain) ? self.networking.clusterDomain : '''') == (has(oldSelf.networking.clusterDomain) ? oldSelf.networking.clusterDomain : '''')'
             - fieldPath: .hibernate
               message: 'hibernation would lose all keys without persistence: set spec.storage, and spec.persistence.mode to aof or snapshot'
-              rule: '!has(self.hibernate) || !self.hibernate || self.persistence.mode != ''none'''
+              rule: '!has(self.hibernate) || !self.hibernate || self.persistence.mode != ''none'' || self.durability.mode == ''Sync'''
             - fieldPath: .persistence.mode
               message: snapshot mode with replicas requires at least 3 shards, or a restarted primary could overwrite newer replicas; use aof
               rule: self.persistence.mode != 'snapshot' || self.shards >= 3 || self.replicasPerShard == 0
@@ -5261,6 +5299,18 @@ spec:
             - fieldPath: .bootstrap
               message: bootstrap cannot be added to an existing cluster; create a new RedisCluster
               rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
+            - fieldPath: .durability.mode
+              message: 'durability.mode Sync needs storage: set spec.storage'
+              rule: self.durability.mode != 'Sync' || has(self.storage)
+            - fieldPath: .persistence
+              message: 'durability.mode Sync writes an append-only file: set spec.persistence to {mode: aof, fsync: always}, or remove it'
+              rule: self.durability.mode != 'Sync' || self.persistence.mode != 'snapshot' && self.persistence.fsync != 'never'
+            - fieldPath: .arbiters.enabled
+              message: 'durability.mode Sync needs arbiters with fewer than 3 shards: remove spec.arbiters.enabled, or set it to true'
+              rule: self.durability.mode != 'Sync' || self.shards >= 3 || self.replicasPerShard == 0 || !has(self.arbiters.enabled) || self.arbiters.enabled
+            - fieldPath: .durability.minCopies
+              message: 'durability.minCopies must be from 1 to replicasPerShard + 1: change it, or raise spec.replicasPerShard'
+              rule: '!has(self.durability.minCopies) || self.durability.minCopies <= self.replicasPerShard + 1'
           status:
             default:
               observedGeneration: -1
@@ -5505,6 +5555,54 @@ spec:
                     format: int64
                     type: integer
                 type: object
+              durability:
+                default:
+                  mode: Async
+                description: The durability that is in force.
+                properties:
+                  minCopies:
+                    description: The in-sync copies that a shard needs to accept writes at present. Absent in `Async` mode.
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  mode:
+                    default: Async
+                    description: The mode in force. It is `Async` while `Sync` is being switched on or off.
+                    enum:
+                    - Async
+                    - Sync
+                    type: string
+                  outages:
+                    description: The shards that cannot elect a primary, and could go on if you accept a data loss.
+                    items:
+                      description: A shard that cannot elect a primary.
+                      properties:
+                        candidate:
+                          default: ''
+                          description: The pod with the best remaining copy, which would become the primary.
+                          type: string
+                        id:
+                          default: ''
+                          description: |-
+                            The value of the annotation `holdfast.dev/accept-data-loss` that ends this outage. It is
+                            valid for no other outage.
+                          type: string
+                        shard:
+                          default: 0
+                          description: Shard index.
+                          format: int32
+                          maximum: 65535.0
+                          minimum: 0.0
+                          type: integer
+                      type: object
+                    maxItems: 256
+                    type: array
+                  since:
+                    description: |-
+                      No failover loses a write that was acknowledged after this time, in RFC 3339 format. It
+                      starts again after an accepted data loss. Absent while there is no such guarantee.
+                    type: string
+                type: object
               endpoints:
                 description: Connection details for clients.
                 properties:
@@ -5735,6 +5833,13 @@ spec:
                       default: 0
                       description: Shard index, starting at 0.
                       format: int32
+                      type: integer
+                    inSyncCopies:
+                      description: |-
+                        Copies that have every acknowledged write and keep up, including the primary. It is 0 while
+                        no primary serves. Absent in `Async` mode.
+                      format: int32
+                      minimum: 0.0
                       type: integer
                     keys:
                       default: 0

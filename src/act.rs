@@ -285,6 +285,7 @@ fn needs_write(
         || stands == status
         || stands.phase != status.phase
         || stage(stands) != stage(status)
+        || stands.durability != status.durability
         || stands.selector != status.selector
         || (&stands.data_losses, &stands.oom_kills) != (&status.data_losses, &status.oom_kills)
         || Carried::from_status(Some(stands)) != Carried::from_status(Some(status))

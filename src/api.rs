@@ -6,6 +6,7 @@ pub mod conditions;
 mod crd;
 #[deny(clippy::indexing_slicing)]
 pub mod directives;
+mod durability;
 pub mod quantity;
 mod rules;
 mod secrets;
@@ -16,6 +17,7 @@ mod storage_status;
 
 pub use backup::*;
 pub use crd::{backup_crd, backup_crd_yaml, crd, crd_yaml};
+pub use durability::*;
 pub use rules::{RULES, Rule, Scope as RuleScope, violated_rules};
 pub use secrets::SecretPurpose;
 pub use spec::*;
@@ -59,6 +61,9 @@ pub const ANNOTATION_EVICT: &str = "holdfast.dev/evict-down-to";
 /// Annotation of a cluster with an RFC 3339 time: data losses and OOM kills up to then no longer
 /// keep the conditions `DataLost` and `OOMKilled` True.
 pub const ANNOTATION_ACKNOWLEDGED: &str = "holdfast.dev/acknowledged-until";
+/// Annotation of a cluster with an [`OutageStatus::id`]. That shard goes on with its best remaining
+/// copy, and the operator removes the annotation.
+pub const ANNOTATION_ACCEPT_LOSS: &str = "holdfast.dev/accept-data-loss";
 /// Annotation with the hash of what was applied.
 pub const ANNOTATION_APPLIED: &str = "holdfast.dev/applied";
 /// Annotation of a StatefulSet with the pods to replace after a manual edit, separated by spaces.

@@ -13,6 +13,7 @@ mod bootstrap;
 mod connection;
 mod context;
 mod deletion;
+pub(crate) mod durability;
 mod edits;
 mod external;
 mod failover;
@@ -108,6 +109,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let cluster = &*passwords::with_recorded_source(cluster, observed);
     let cluster = &*tls::for_pods(cluster, observed);
     let (cluster, mode_wait) = mode::for_nodes(cluster, observed);
+    let (cluster, durability_wait) = durability::for_nodes(&cluster, observed);
     let cluster = &*cluster;
     let memory = memory::settings(cluster, observed);
     if let Some(message) = memory.held_back.filter(|_| memory.is_blocked) {
@@ -120,7 +122,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     if hibernation::takes_over(&context, &mut plan) {
         return plan;
     }
-    plan.waiting_on.extend(mode_wait);
+    plan.waiting_on.extend(mode_wait.into_iter().chain(durability_wait));
     failover::failover(&context, &mut plan);
     presence::presence(&context, &mut plan);
     lost_node::replace_lost_pods(&context, &mut plan);

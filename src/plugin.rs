@@ -8,6 +8,7 @@ mod cli;
 mod completion;
 mod connection;
 mod control_port;
+mod durability;
 mod figures;
 mod forecast;
 mod logs;
@@ -109,6 +110,8 @@ enum Command {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Promote the best remaining copy of a Sync shard that cannot elect. This can lose writes.
+    AcceptDataLoss(durability::AcceptLoss),
     /// Run a rolling restart, replicas first. It also applies the operator's default node image.
     Restart {
         /// Name of the cluster.
@@ -401,6 +404,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
         Command::Wake { name, wait } => {
             operations::hibernate(&session, &name, false, wait.duration()).await
         }
+        Command::AcceptDataLoss(command) => command.run(&session).await,
         Command::Backup(command) => backup::run(&session, command).await,
         Command::Pause { name } => operations::pause(&session, &name, true).await,
         Command::Resume { name } => operations::pause(&session, &name, false).await,

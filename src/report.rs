@@ -1,10 +1,10 @@
 //! The report stage: a pure function that computes the status, the conditions and the events.
 //!
-//! The same input gives the same report, so the status of an idle cluster is never rewritten. Six
+//! The same input gives the same report, so the status of an idle cluster is never rewritten. Seven
 //! things come from the previous status: the transition times of conditions, the start of an
-//! operation, past incidents, a pause of autoscaling, an open TLS transition, and figures that
-//! every client command changes. Small changes of those figures are written only together with
-//! another change.
+//! operation, past incidents, a pause of autoscaling, an open TLS transition, the durability in
+//! force, and figures that every client command changes. Small changes of those figures are written
+//! only together with another change.
 
 mod agreement;
 mod autoscaling;
@@ -13,6 +13,7 @@ mod bootstrap;
 mod capacity;
 mod conditions;
 mod credentials;
+mod durability;
 mod events;
 mod gitops;
 mod in_force;
@@ -78,6 +79,7 @@ pub fn report(
     let cluster = &*crate::plan::passwords::with_recorded_source(cluster, observed);
     let cluster = &*crate::plan::tls::for_pods(cluster, observed);
     let cluster = &*crate::plan::mode::for_nodes(cluster, observed).0;
+    let cluster = &*crate::plan::durability::for_nodes(cluster, observed).0;
     let carried = carried_after(observed, outcome);
     let cluster_id = carried.cluster_id.clone().unwrap_or_default();
     let topology = Topology::new(&cluster.name, &cluster_id, observed);
@@ -100,6 +102,7 @@ pub fn report(
         binding: binding(cluster, observed),
         current_epoch: current_epoch(&topology),
         slots: slot_counts(&topology),
+        durability: facts.durability_status(),
         endpoints: Some(endpoints(cluster, &topology)),
         volume_size: volume_size(cluster, observed),
         certificate: facts.certificate_status(),
@@ -207,13 +210,19 @@ pub fn report_invalid(
         let pods = observed.stateful_sets.iter().map(|set| set.replicas).min().unwrap_or(1);
         let (shards, replicas_per_shard) =
             (existing_shards(observed) as u16, pods.saturating_sub(1));
-        let stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
+        let mut stands = ValidatedCluster { shards, replicas_per_shard, ..cluster.clone() };
+        stands.durability.min_copies = standing.durability.min_copies;
+        let stands = crate::plan::durability::for_nodes(&stands, observed).0;
         let memory = memory::settings(&stands, observed);
         let history = IncidentLog::new(object, observed, &topology, outcome);
         let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, true);
         verdicts.extend(conditions::OF_HEALTH.map(|kind| facts.judge(kind)));
         // This plan does not check every risk, so finding none must not clear the condition.
         verdicts.extend(Some(facts.judge(ConditionType::DataLossRisk)).filter(|risk| risk.holds));
+        if standing.durability.min_copies.is_some() {
+            verdicts.push(facts.judge(ConditionType::Durable));
+            status.durability = facts.durability_status();
+        }
         status.slots = slot_counts(&topology);
         autoscaling::write(object, &facts, outcome, &mut status);
         incidents = history.write(&mut status);
@@ -301,6 +310,7 @@ fn describe_shard(cluster: &ValidatedCluster, topology: &Topology<'_>, shard: u1
     let leader = match topology.leader(shard) {
         Leader::Member(leader) => leader,
         Leader::Absent => {
+            status.in_sync_copies = cluster.durability.reported.min_copies.and(Some(0));
             "Down".clone_into(&mut status.health);
             return status;
         }
@@ -312,6 +322,7 @@ fn describe_shard(cluster: &ValidatedCluster, topology: &Topology<'_>, shard: u1
     status.primary.clone_from(&leader.pod.name);
     status.primary_node_id = leader.id.to_string();
     status.revision.clone_from(&leader.pod.revision);
+    status.in_sync_copies = leader.copies();
     status.slot_ranges = slots_text(&leader.slots);
     status.slot_count = i32::from(leader.slots.len());
     status.keys = i64::try_from(leader.state.keys).unwrap_or(i64::MAX);
@@ -321,6 +332,7 @@ fn describe_shard(cluster: &ValidatedCluster, topology: &Topology<'_>, shard: u1
     let synced = replicas.iter().filter(|replica| replica.is_synced()).count();
     let health = match synced {
         _ if !leader.is_serving_primary() || leader.lacks_arbiters() => "Down",
+        _ if leader.copies() == Some(0) && !leader.slots.is_empty() => "Down",
         _ if shard >= cluster.shards => "Draining",
         _ if leader.slots.is_empty() => "Joining",
         0 if cluster.replicas_per_shard > 0 && replicas.is_empty() => "NoReplica",

@@ -19,6 +19,7 @@ use crate::api::{
 };
 
 mod backup;
+mod durability;
 mod metadata;
 mod options;
 mod passwords;
@@ -29,6 +30,8 @@ mod users;
 pub use backup::BackupSettings;
 #[cfg(feature = "client")]
 pub(crate) use backup::stage as bootstrap_stage;
+pub use durability::DurabilitySettings;
+pub(crate) use durability::DurabilityStage;
 pub use metadata::ObjectSettings;
 pub use options::EngineOptions;
 pub use passwords::{PasswordSource, PasswordSources};
@@ -109,6 +112,8 @@ pub struct ValidatedCluster {
     pub persistence: Persistence,
     /// The mode that the ConfigMap keeps until every pod is replaced. The planner sets it.
     pub former_mode: Option<crate::api::PersistenceMode>,
+    /// Durable mode.
+    pub durability: DurabilitySettings,
     /// Engine options.
     pub config: EngineOptions,
     /// The user-provided Secret with the default user's password. `None` if it is generated.
@@ -254,7 +259,7 @@ pub fn validate_partially(
     defaults: &Defaults,
 ) -> (ValidatedCluster, Vec<InvalidSpec>) {
     let mut faults = Faults::of_rules(object);
-    let cluster = filled(object, defaults, &mut faults);
+    let cluster = filled(object, defaults, &mut faults).with_implied_settings();
     sizes::check_backlog(&cluster, &mut faults);
     (cluster, faults.0)
 }
@@ -263,7 +268,6 @@ pub fn validate_partially(
 fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> ValidatedCluster {
     let (spec, uid) = (&object.spec, object.metadata.uid.clone().unwrap_or_default());
     let [requests, limits] = resources("spec.resources", &spec.resources, faults);
-    let open_image = DefaultImage::of(object, defaults);
     ValidatedCluster {
         name: object.metadata.name.clone().unwrap_or_default(),
         namespace: object.metadata.namespace.clone().unwrap_or_default(),
@@ -277,8 +281,8 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         databases: spec.databases,
         arbiters: spec.arbiters.enabled,
         arbiter_resources: arbiter_resources(spec, faults),
-        image: image(&spec.image, &open_image.now),
-        open_image,
+        image: image(&spec.image, &DefaultImage::of(object, defaults).now),
+        open_image: DefaultImage::of(object, defaults),
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.clone(),
         max_memory_bytes: sizes::max_memory(spec, &limits, faults),
@@ -288,6 +292,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         storage: sizes::storage(spec, faults),
         persistence: spec.persistence,
         former_mode: None,
+        durability: DurabilitySettings::of(object),
         config: options::check(&spec.config, faults),
         default_password: spec.auth.default_user.secret_ref.clone(),
         is_default_disabled: spec.auth.default_user.disabled,

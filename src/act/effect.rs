@@ -268,6 +268,7 @@ fn node_commands(step: &Step) -> Vec<Effect> {
             vec![command_or(on, &["CLUSTER", "FORGET", &id], &["ERR Unknown node"])]
         }
         Step::Abandon { on, node_id } => abandon(on, &node_id.to_string()),
+        Step::AcceptLoss { on } => vec![command(on, &["HOLDFAST", "ACCEPT-LOSS"])],
         Step::SetVoters { on, arbiters } => vec![voters(on, *arbiters)],
         Step::SetConfigEpoch { on, epoch } => set_config_epoch(on, *epoch),
         Step::AddSlots { on, slots, lost } => {

@@ -68,11 +68,13 @@ pub enum ConditionType {
     ContinuousArchiving,
     /// The restore or the import is complete; only with `spec.bootstrap`.
     Bootstrapped,
+    /// Writes are accepted and survive any failover; only with `spec.durability.mode: Sync`.
+    Durable,
 }
 
 impl ConditionType {
     /// All of them, in the order of the status.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::Ready,
         Self::Available,
         Self::Progressing,
@@ -104,6 +106,7 @@ impl ConditionType {
         Self::BackupReady,
         Self::ContinuousArchiving,
         Self::Bootstrapped,
+        Self::Durable,
     ];
 
     /// Kubernetes' polarity: whether True is what one wants to read.
@@ -120,6 +123,7 @@ impl ConditionType {
             | Self::BackupReady
             | Self::ContinuousArchiving
             | Self::Bootstrapped
+            | Self::Durable
             | Self::MemorySafe => true,
             Self::Progressing
             | Self::Degraded
@@ -166,6 +170,7 @@ impl ConditionType {
             Self::BackupReady => "BackupReady",
             Self::ContinuousArchiving => "ContinuousArchiving",
             Self::Bootstrapped => "Bootstrapped",
+            Self::Durable => "Durable",
             Self::Fenced => "Fenced",
             Self::ConfigApplied => "ConfigApplied",
             Self::CredentialsApplied => "CredentialsApplied",

@@ -85,6 +85,7 @@ const OWNED: &[(&str, &[Name])] = {
         ("set spec.databases instead", &[N::Databases]),
         ("set spec.mode instead", &[N::HoldfastMode, N::ReadPort, N::TlsReadPort]),
         ("set spec.arbiters instead", &[N::HoldfastArbiter]),
+        ("set spec.durability instead", &[N::HoldfastDurability, N::HoldfastMinCopies]),
         ("set spec.backup instead", &[N::HoldfastLogMarks]),
         ("set spec.bootstrap instead", &[N::HoldfastBootstrap]),
         ("it stalls the node, and exists only for tests", &[N::RdbKeySaveDelay, N::KeyLoadDelay]),

@@ -4,7 +4,7 @@
 //! in Rust for the embedded API and the operator. As in CEL, a rule that uses `oldSelf` is a
 //! transition rule and applies only to updates.
 
-use super::spec::{Mode, PersistenceMode, RedisCluster};
+use super::spec::{Fsync, Mode, PersistenceMode, RedisCluster};
 
 /// Where in the schema the CEL text stands, that is what `self` is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,12 +203,17 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         scope: Scope::Spec,
-        cel: "!has(self.hibernate) || !self.hibernate || self.persistence.mode != 'none'",
+        cel: "!has(self.hibernate) || !self.hibernate || self.persistence.mode != 'none' || \
+              self.durability.mode == 'Sync'",
         message: "hibernation would lose all keys without persistence: set spec.storage, and \
                   spec.persistence.mode to aof or snapshot",
         field_path: Some(".hibernate"),
         path: "spec.hibernate",
-        holds: |new, _| !new.spec.hibernate || new.spec.persistence.mode != PersistenceMode::None,
+        holds: |RedisCluster { spec, .. }, _| {
+            !spec.hibernate
+                || spec.persistence.mode != PersistenceMode::None
+                || spec.durability.is_sync()
+        },
     },
     Rule {
         // Where nodes cannot elect, a crashed primary is back before anybody has replaced it.
@@ -271,6 +276,57 @@ pub const RULES: &[Rule] = &[
             let status = old.and_then(|old| old.spec.bootstrap.as_ref().and(old.status.as_ref()));
             let stage = status.and_then(|status| Some(status.bootstrap.as_ref()?.stage));
             new.spec.bootstrap.is_some() || stage != Some(super::BootstrapStage::Loading)
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "self.durability.mode != 'Sync' || has(self.storage)",
+        message: "durability.mode Sync needs storage: set spec.storage",
+        field_path: Some(".durability.mode"),
+        path: "spec.durability.mode",
+        holds: |new, _| !new.spec.durability.is_sync() || new.spec.storage.is_some(),
+    },
+    Rule {
+        // The API server fills in `none` and `everysec`, so those cannot count as a conflict.
+        scope: Scope::Spec,
+        cel: "self.durability.mode != 'Sync' || \
+              self.persistence.mode != 'snapshot' && self.persistence.fsync != 'never'",
+        message: "durability.mode Sync writes an append-only file: set spec.persistence to \
+                  {mode: aof, fsync: always}, or remove it",
+        field_path: Some(".persistence"),
+        path: "spec.persistence",
+        holds: |RedisCluster { spec, .. }, _| {
+            !spec.durability.is_sync()
+                || spec.persistence.mode != PersistenceMode::Snapshot
+                    && spec.persistence.fsync != Fsync::Never
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "self.durability.mode != 'Sync' || self.shards >= 3 || self.replicasPerShard == 0 || \
+              !has(self.arbiters.enabled) || self.arbiters.enabled",
+        message: "durability.mode Sync needs arbiters with fewer than 3 shards: remove \
+                  spec.arbiters.enabled, or set it to true",
+        field_path: Some(".arbiters.enabled"),
+        path: "spec.arbiters.enabled",
+        holds: |RedisCluster { spec, .. }, _| {
+            !spec.durability.is_sync()
+                || spec.shards >= 3
+                || spec.replicas_per_shard == 0
+                || spec.arbiters.enabled != Some(false)
+        },
+    },
+    Rule {
+        scope: Scope::Spec,
+        cel: "!has(self.durability.minCopies) || \
+              self.durability.minCopies <= self.replicasPerShard + 1",
+        message: "durability.minCopies must be from 1 to replicasPerShard + 1: change it, or raise \
+                  spec.replicasPerShard",
+        field_path: Some(".durability.minCopies"),
+        path: "spec.durability.minCopies",
+        holds: |RedisCluster { spec, .. }, _| {
+            let possible = 1..=spec.replicas_per_shard.saturating_add(1);
+            spec.durability.min_copies.is_none_or(|copies| possible.contains(&copies))
         },
     },
 ];

@@ -169,6 +169,9 @@ pub struct RedisClusterSpec {
     /// How nodes persist their data to the volume. Off by default.
     #[serde(default)]
     pub persistence: Persistence,
+    /// Whether a failover can lose acknowledged writes.
+    #[serde(default)]
+    pub durability: super::Durability,
     /// Backups and continuous archiving. Applied without a restart. Off by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
@@ -242,7 +245,7 @@ pub struct RedisClusterSpec {
     pub paused: bool,
     /// Stops all pods and keeps their volumes. Set it back to false to start the cluster with its
     /// data. Other edits made meanwhile are applied after that. Requires a `persistence.mode` other
-    /// than `none`. Defaults to false.
+    /// than `none`, or `durability.mode: Sync`. Defaults to false.
     #[serde(default)]
     pub hibernate: bool,
 }

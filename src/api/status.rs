@@ -78,6 +78,8 @@ pub struct RedisClusterStatus {
     pub target_revision: String,
     /// Slot counts.
     pub slots: SlotCounts,
+    /// The durability that is in force.
+    pub durability: super::DurabilityStatus,
     /// Status of each shard, up to the first 100.
     #[schemars(length(max = 100))]
     pub shard_status: Vec<ShardStatus>,
@@ -251,6 +253,10 @@ pub struct ShardStatus {
     /// The shard's replicas.
     #[schemars(length(max = 8))]
     pub replicas: Vec<ReplicaStatus>,
+    /// Copies that have every acknowledged write and keep up, including the primary. It is 0 while
+    /// no primary serves. Absent in `Async` mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_sync_copies: Option<u32>,
     /// Slot ranges that the shard owns, for example `0-5460`.
     pub slot_ranges: String,
     /// Number of slots that the shard owns.

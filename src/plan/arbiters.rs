@@ -17,6 +17,7 @@ use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{NodeState, PeerState};
 use holdfast_wire::voters::{self, ARBITERS, VoterSet, Voters};
 
+use super::durability::{is_indispensable, needs_voters};
 use super::topology::{self, Leader, Member, Topology};
 use super::{Context, Plan, Step, WaitingFor};
 use crate::api::QuorumLoss;
@@ -74,7 +75,7 @@ impl<'a> Voting<'a> {
 /// Whether the spec, or its default, asks for arbiters where they are of use.
 pub(crate) fn are_enabled(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     cluster.arbiters.unwrap_or(observed.carried.arbiters_by_default)
-        && cluster.replicas_per_shard > 0
+        && (cluster.replicas_per_shard > 0 || needs_voters(cluster, observed))
 }
 
 fn too_old<'t, 'a>(context: &'t Context<'a>) -> Option<&'t Member<'a>> {
@@ -201,7 +202,9 @@ fn forget_stopped_replicas(context: &Context<'_>, plan: &mut Plan) {
             Leader::Member(_) | Leader::Nobody => None,
             Leader::Absent => continue,
         };
-        if let Some(obstacle) = obstacle {
+        let in_sync = is_indispensable(topology, node_id, Some(shard))
+            .then_some("it has an in-sync copy, so see the condition Durable");
+        if let Some(obstacle) = in_sync.or(obstacle) {
             let message = format!("the pod is down, and so are most voting arbiters; {obstacle}");
             plan.wait(
                 WaitingFor::Arbiters,

@@ -9,8 +9,12 @@
 //! 3. No majority is left, or there are fewer than three shards and no arbiters. With proof of
 //!    death, the best replica takes over (`FAILOVER TAKEOVER`).
 //!
+//! A shard with an in-sync set gets only the first two steps (`failover/durable.rs`).
+//!
 //! Only one failover command is planned at a time, because each changes the epochs that the next
 //! depends on. `liveness.rs` defines evidence and proof.
+
+mod durable;
 
 use super::liveness::{Liveness, liveness_of, replaced};
 use super::step::{FailoverMode, Proof, Step};
@@ -49,7 +53,7 @@ struct FailedPrimary<'t, 'a> {
 
 /// Why a primary does not serve.
 enum FailureKind<'t, 'a> {
-    /// It responds, but restarted without its data.
+    /// It responds, but restarted without its data or is not in its in-sync set.
     Lame(&'t Member<'a>),
     /// It responds, but is still loading its data.
     Loading,
@@ -72,6 +76,10 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
             continue;
         }
         declare_dead(context, &down, plan);
+        if durable::applies(context, &down) {
+            ordered |= durable::order(context, &down, ordered, &about, plan);
+            continue;
+        }
         match best_replica(topology, &down) {
             Some(replica) if ordered => {
                 plan.wait(
@@ -85,6 +93,7 @@ pub(super) fn failover(context: &Context<'_>, plan: &mut Plan) {
             None => without_copy(context, &down, &about, plan),
         }
     }
+    super::durability::outage::resolve(context, plan);
 }
 
 /// After a force deletion the process runs until the kubelet stops it. Promoting a replica earlier
@@ -101,7 +110,7 @@ fn is_still_terminating(context: &Context<'_>, down: &FailedPrimary<'_, '_>) -> 
 fn failed_primaries<'t, 'a>(context: &'t Context<'a>) -> Vec<FailedPrimary<'t, 'a>> {
     let topology = &context.topology;
     let members = topology.members.values().filter(|member| !member.slots.is_empty());
-    let answering = members.filter(|member| member.is_lame() || member.is_loading());
+    let answering = members.filter(|one| one.is_lame() || one.is_loading() || one.is_outside_set);
     let silent = topology.heard.values().filter(|heard| !heard.slots.is_empty());
     let silent = silent.map(|heard| FailedPrimary {
         id: heard.id,
@@ -129,7 +138,7 @@ fn down_member<'t, 'a>(member: &'t Member<'a>) -> FailedPrimary<'t, 'a> {
         offset: 0,
         liveness: Liveness { evidence: None, proof: Some(proof), boot_id, for_ms: member.for_ms },
         is_failed: true,
-        how: if member.is_lame() { FailureKind::Lame(member) } else { FailureKind::Loading },
+        how: if member.is_loading() { FailureKind::Loading } else { FailureKind::Lame(member) },
     }
 }
 
@@ -184,7 +193,7 @@ fn has_a_copy(member: &Member<'_>, down: &FailedPrimary<'_, '_>) -> bool {
         // An empty replica counts if the primary itself reported that nothing was ever written.
         FailureKind::Silent(_) => {
             let heard = member.peers.get(&down.id).is_some_and(|peer| !peer.boot_id.is_empty());
-            holds_something || down.offset == 0 && heard
+            holds_something || down.offset == 0 && heard && !member.is_sync()
         }
         FailureKind::Lame(_) => holds_something,
         // If all nodes start at once, the primary's files may hold more than the replica's.

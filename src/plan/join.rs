@@ -7,6 +7,7 @@
 //! it at once, and only while none is silent: a silent node may be the ghost, or may gossip it
 //! back. An owner of slots is never forgotten.
 
+use super::durability::is_indispensable;
 use super::step::Step;
 use super::topology::{Member, ReportedNode, Topology};
 use super::waiting::WaitingFor;
@@ -85,7 +86,9 @@ pub(super) fn forget_ghosts(context: &Context<'_>, plan: &mut Plan) {
 /// desired. The caller has checked that it owns no slots.
 fn is_ghost(context: &Context<'_>, heard: &ReportedNode) -> bool {
     let topology: &Topology<'_> = &context.topology;
-    if topology.replicas_of(heard.id).next().is_some() {
+    if topology.replicas_of(heard.id).next().is_some()
+        || is_indispensable(topology, heard.id, heard.shard)
+    {
         return false;
     }
     match heard.place {

@@ -32,7 +32,7 @@ pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
 fn follow(context: &Context<'_>, member: &Member<'_>, leader: &Member<'_>, plan: &mut Plan) {
     let pod = &member.pod.name;
     if member.primary_id == Some(leader.id) {
-        if !member.state.link_up {
+        if !member.is_synced() {
             plan.wait(
                 WaitingFor::Sync,
                 pod,
@@ -146,6 +146,9 @@ fn what_keeps_from_shrinking(
         });
         let message = format!("{} is taking over from {}", successor.pod.name, leader.pod.name);
         return Some((WaitingFor::HandOver, message));
+    }
+    if let Some(wait) = super::durability::what_keeps_replicas(context, leader) {
+        return Some(wait);
     }
     let complete = members.iter().filter(stays).filter(|member| {
         member.id == leader.id || member.primary_id == Some(leader.id) && member.is_synced()

@@ -215,7 +215,9 @@ pub(super) fn what_is_not_whole(context: &Context<'_>) -> Option<String> {
         // A pod that was just replaced has no primary for a moment.
         let must_follow = member.primary_id.is_some()
             || matches!(topology.leader(member.pod.shard), Leader::Member(l) if l.id != member.id);
-        let is_synced = !must_follow || member.is_synced();
+        let has_copies = member.copies().is_none_or(|n| n >= context.pods_per_shard().into());
+        let is_exempt = member.slots.is_empty() || member.pod.shard >= context.cluster.shards;
+        let is_synced = if must_follow { member.is_synced() } else { has_copies || is_exempt };
         let is_whole = member.state.boot == BootState::Ready && is_synced && !member.is_migrating();
         let is_held_up = member.pod.is_held_up && member.pod.revision != context.revision;
         // A shard may wait a long time for its first slots, and a node that is alone in such a

@@ -354,6 +354,10 @@ pub(super) fn what_keeps_from_moving(
             "the migration waits until source and target know each other".to_owned(),
         ));
     }
+    if !super::durability::can_receive(context, from, to) {
+        let message = "the migration waits until the target has enough in-sync copies";
+        return Some((WaitingFor::Sync, message.to_owned()));
+    }
     let is_followed = context.topology.replicas_of(to.id).any(|replica| replica.is_synced());
     (context.cluster.replicas_per_shard > 0 && !is_followed).then(|| {
         (WaitingFor::Sync, "the migration waits until the target has a replica in sync".to_owned())

@@ -296,6 +296,11 @@ pub enum Step {
         /// The stopped node.
         node_id: NodeId,
     },
+    /// `HOLDFAST ACCEPT-LOSS`, only at a user's request.
+    AcceptLoss {
+        /// The node that becomes the primary and the only in-sync copy of its shard.
+        on: Address,
+    },
     /// `HOLDFAST VOTERS`. The nodes complete the change by themselves.
     SetVoters {
         /// The node that gets the command.

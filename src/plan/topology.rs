@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 use holdfast_wire::state::{BootState, NodeRole, NodeState, PeerState};
@@ -36,6 +37,8 @@ pub(crate) struct Member<'a> {
     pub(crate) slots: SlotSet,
     /// The nodes that it knows, by ID.
     pub(crate) peers: BTreeMap<NodeId, &'a PeerState>,
+    /// It must be in an in-sync set to serve or to become primary, and is not.
+    pub(crate) is_outside_set: bool,
 }
 
 /// A node that did not respond but that members report.
@@ -82,6 +85,7 @@ impl<'a> Topology<'a> {
                 members.insert(member.id, member);
             }
         }
+        check_in_sync_sets(&mut members);
         let mut heard = peer_reports(cluster_name, &members);
         // A node of 0.1.0 lists arbiters as ordinary peers.
         let views = members.values().filter_map(|member| member.state.voting.as_ref());
@@ -136,6 +140,11 @@ impl<'a> Topology<'a> {
         self.members.values().filter(move |member| member.primary_id == Some(id))
     }
 
+    /// The members that own slots.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = &Member<'a>> {
+        self.members.values().filter(|member| !member.slots.is_empty())
+    }
+
     /// Nodes that own slots, whether they answer or not.
     pub(crate) fn voters(&self) -> usize {
         let members = self.members.values().filter(|member| !member.slots.is_empty()).count();
@@ -186,7 +195,28 @@ impl Member<'_> {
     }
 
     pub(crate) fn is_serving_primary(&self) -> bool {
-        self.is_ready() && self.state.role == NodeRole::Primary
+        self.is_ready() && self.state.role == NodeRole::Primary && !self.is_outside_set
+    }
+
+    /// Whether it is configured for durable mode.
+    pub(crate) fn is_sync(&self) -> bool {
+        self.state.durability.as_ref().is_some_and(|own| own.is_configured)
+    }
+
+    /// Whether it is in this in-sync set, and still has the copy with which it joined.
+    pub(crate) fn is_in(&self, set: &DurabilityState) -> bool {
+        set.members.contains(&self.state.node_id)
+            && self.state.durability.as_ref().is_some_and(|own| own.is_member)
+    }
+
+    /// For a primary with an in-sync set, the copies that keep up. 0 while it does not serve.
+    pub(crate) fn copies(&self) -> Option<u32> {
+        let own = self.state.durability.as_ref()?;
+        (own.is_active && self.primary_id.is_none()).then_some(own.copies)
+    }
+
+    pub(crate) fn min_copies(&self) -> u32 {
+        self.state.durability.as_ref().map_or(1, |own| own.min_copies)
     }
 
     /// Whether it owns slots, but does not serve them for lack of a majority of its arbiters.
@@ -196,15 +226,19 @@ impl Member<'_> {
         has_arbiters && !self.slots.is_empty() && !self.state.cluster_ok
     }
 
-    /// Whether its files, if it keeps any, hold its data and can be written.
+    /// Whether its files, if it keeps any, hold its data and can be written. A primary with an
+    /// in-sync set must also serve, because otherwise another copy may be newer.
     pub(crate) fn is_durable(&self) -> bool {
         let state = self.state;
-        !state.owes_file && state.owes_snapshot != Some(true) && state.disk_fault.is_empty()
+        !state.owes_file
+            && state.owes_snapshot != Some(true)
+            && state.disk_fault.is_empty()
+            && self.copies() != Some(0)
     }
 
-    /// Whether it is a ready replica whose replication link is up.
+    /// Whether it is a ready replica whose replication link is up, and in any in-sync set.
     pub(crate) fn is_synced(&self) -> bool {
-        self.is_ready() && self.primary_id.is_some() && self.state.link_up
+        self.is_ready() && self.primary_id.is_some() && self.state.link_up && !self.is_outside_set
     }
 
     /// Whether it is connected to `other` or has its current address.
@@ -246,7 +280,32 @@ pub(super) fn member(pod: &PodFact) -> Option<Member<'_>> {
         primary_id: parse_id(&state.primary_id).filter(|_| is_replica),
         slots,
         peers: peers.filter(|(peer, _)| *peer != id).collect(),
+        is_outside_set: false,
     })
+}
+
+/// The newest in-sync set that these nodes of one shard know, unless it is dissolved.
+pub(crate) fn newest_set<'a>(nodes: &[&Member<'a>]) -> Option<&'a DurabilityState> {
+    let reports = nodes.iter().filter_map(|node| node.state.durability.as_ref());
+    reports.max_by_key(|set| (set.version, set.is_active)).filter(|set| set.is_active)
+}
+
+/// Compares each node with the newest set that its primary or one of its replicas knows. A node
+/// that was dropped may not know that yet.
+fn check_in_sync_sets(members: &mut BTreeMap<NodeId, Member<'_>>) {
+    let primary_of = |member: &Member<'_>| member.primary_id.unwrap_or(member.id);
+    let mut groups: BTreeMap<NodeId, Vec<&Member<'_>>> = BTreeMap::new();
+    for member in members.values() {
+        groups.entry(primary_of(member)).or_default().push(member);
+    }
+    let sets: BTreeMap<_, _> =
+        groups.into_iter().filter_map(|(id, nodes)| Some((id, newest_set(&nodes)?))).collect();
+    for member in members.values_mut() {
+        member.is_outside_set = match sets.get(&primary_of(member)) {
+            Some(set) => !member.is_in(set),
+            None => member.primary_id.is_some() && member.is_sync(),
+        };
+    }
 }
 
 /// Collects what members report about the nodes that did not respond.

@@ -96,6 +96,10 @@ pub enum WaitingFor {
     ModeChange,
     /// User action, because cluster mode could not serve the keys in other databases.
     DatabasesInUse,
+    /// A stage of the change of `spec.durability`.
+    Durability,
+    /// An in-sync copy, or the voters, without which a durable shard has no primary.
+    InSyncCopy,
 }
 
 /// One thing that is waited for.

@@ -142,6 +142,7 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
 /// The number of arbiters that the cluster has with this spec.
 fn arbiters(cluster: &RedisCluster, spec: &RedisClusterSpec) -> u32 {
     let by_default = cluster.status.as_ref().is_some_and(|status| status.arbiters_by_default);
+    let by_default = by_default || spec.durability.is_sync();
     let are_of_use = spec.shards < 3 && spec.replicas_per_shard > 0;
     if are_of_use && spec.arbiters.enabled.unwrap_or(by_default) { ARBITERS as u32 } else { 0 }
 }
@@ -195,7 +196,7 @@ fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
         ));
     }
     let refused = all.into_iter().map(|why| format!("the change will be refused: {why}"));
-    refused.chain(memory_notes(cluster, &wish)).collect()
+    refused.chain(memory_notes(cluster, &wish)).chain(wish.min_copies_warning()).collect()
 }
 
 /// Notes on how the operator will treat the memory settings. Shard sizes in the status are only

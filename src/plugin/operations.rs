@@ -236,7 +236,7 @@ async fn edit(session: &Session, name: &str, patch: Value) -> Result<(), PluginE
 }
 
 /// Shows the operator's progress until `is_done`. A zero timeout returns immediately.
-async fn follow(
+pub(super) async fn follow(
     session: &Session,
     name: &str,
     timeout: Duration,

@@ -125,6 +125,7 @@ pub(super) fn whole(current: &Current, verbose: bool, colours: bool) -> String {
     for (label, line) in super::backup::summary(status) {
         let _ = writeln!(text, "{label}: {line}");
     }
+    text += &super::durability::summary(&status.durability);
     text += &conditions(status, verbose, colours);
     if let Some(endpoints) = &status.endpoints {
         let user = &cluster.spec.auth.default_user;
@@ -172,6 +173,7 @@ fn conditions(status: &RedisClusterStatus, verbose: bool, colours: bool) -> Stri
             .iter()
             .find(|kind| kind.as_str() == condition.type_)
             .is_none_or(|kind| kind.is_good_when_true() == (condition.status == "True"));
+        let is_good = is_good && condition.reason != "NoSpareCopy";
         // These two only repeat the message of another condition.
         let is_summary = matches!(&*condition.type_, "Reconciling" | "Stalled");
         if (is_good || is_summary) && !verbose {
@@ -187,6 +189,8 @@ fn conditions(status: &RedisClusterStatus, verbose: bool, colours: bool) -> Stri
 fn shards(shards: &[ShardStatus], current: &Current, verbose: bool, colours: bool) -> String {
     let mut header =
         vec!["SHARD", "HEALTH", "PRIMARY", "REPLICAS", "SLOTS", "KEYS", "MEMORY", "LAG"];
+    let has_copies = shards.iter().any(|shard| shard.in_sync_copies.is_some());
+    header.extend(has_copies.then_some("COPIES"));
     if verbose {
         header.push("RANGES");
     }
@@ -216,6 +220,7 @@ fn shards(shards: &[ShardStatus], current: &Current, verbose: bool, colours: boo
             of_primary(bytes(shard.used_bytes.unsigned_abs())),
             lag.map_or(plain("-"), |lag| figure(bytes(lag), replica_pods, current)),
         ];
+        row.extend(has_copies.then(|| shard.in_sync_copies.map_or(plain("-"), plain)));
         if verbose {
             row.push(plain(&shard.slot_ranges));
         }
@@ -269,6 +274,18 @@ mod tests {
         assert!(!text.contains("Paused"), "{text}");
         assert!(text.contains("cache-0-1 (syncing)"), "{text}");
         assert!(whole(&cluster(), true, false).contains("Paused=False NotPaused"));
+    }
+
+    #[test]
+    fn durable_mode_adds_a_line_and_a_column() {
+        let mut current = cluster();
+        assert!(!whole(&current, false, false).contains("COPIES"));
+        let status = current.cluster.status.as_mut().unwrap();
+        (status.durability.min_copies, status.durability.since) = (Some(1), "noon".to_owned());
+        status.shard_status[0].in_sync_copies = Some(2);
+        let text = whole(&current, false, false);
+        assert!(text.contains("Durability: Sync since noon, minCopies 1\n"), "{text}");
+        assert!(text.contains("COPIES\n") && text.ends_with(" 2\n"), "{text}");
     }
 
     #[test]

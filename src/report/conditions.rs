@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::Outcome;
 use super::agreement::first_difference;
 use super::capacity::disk_fault;
+use super::durability::write_failure;
 use super::incidents::IncidentLog;
 pub(super) use super::verdict::{Verdict, merge};
 use crate::api::conditions::ConditionType;
@@ -63,6 +64,8 @@ impl<'f, 'a> Facts<'f, 'a> {
             .or_else(|| disk_fault(topology, |_| true))
             .or_else(|| first_difference(cluster, observed, topology))
             .or_else(|| plan.waiting_on.iter().find(matters).map(ToString::to_string))
+            .or_else(|| cluster.durability.pending.clone())
+            .or_else(|| write_failure(topology).map(|(_, _, message)| message))
             .or_else(|| outcome.failed.iter().find(is_about_nodes).map(failure))
             .or_else(|| plan.steps.iter().find(is_pending).map(|step| format!("next: {step}")));
         let bootstrap = super::bootstrap::advance(cluster, observed, plan, difference.as_ref());
@@ -81,6 +84,7 @@ impl<'f, 'a> Facts<'f, 'a> {
                 self.cluster.backups.backup.iter().any(|one| one.continuous)
             }
             ConditionType::Bootstrapped => self.cluster.backups.bootstrap.is_some(),
+            ConditionType::Durable => self.cluster.durability.is_in_use(),
             _ => true,
         };
         let judge = |kind: &ConditionType| self.until_tls_is_confirmed(self.judge(*kind), standing);
@@ -113,6 +117,7 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::BackupReady => self.backup_ready(),
             ConditionType::ContinuousArchiving => self.continuous_archiving(),
             ConditionType::Bootstrapped => self.bootstrap.1.clone(),
+            ConditionType::Durable => self.durable(),
             ConditionType::Fenced => self.fenced(),
             ConditionType::ConfigApplied => self.config_applied(),
             ConditionType::CredentialsApplied => self.credentials_applied(),
@@ -169,6 +174,9 @@ impl<'f, 'a> Facts<'f, 'a> {
             let message =
                 "a primary is starting, or does not reach 2 of the 3 voting arbiters".to_owned();
             return (false, "ArbitersUnreachable", message + &cause.unwrap_or_default());
+        }
+        if let Some(failure) = write_failure(self.topology) {
+            return failure;
         }
         match disk_fault(self.topology, |one| !one.slots.is_empty() && one.state.refuses_writes) {
             Some(message) => (false, "DiskWriteFailed", message),

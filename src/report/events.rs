@@ -123,6 +123,11 @@ fn of_step(step: &Step) -> Option<EventNote> {
                 on.pod
             ),
         ),
+        Step::AcceptLoss { on } => note(
+            true,
+            "DataLossAccepted",
+            format!("promoted {} at a user's request; writes that it lacks are lost", on.pod),
+        ),
         Step::Forget { node_id, .. } => note(
             false,
             "NodeForgotten",
@@ -205,7 +210,9 @@ fn of_conditions(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> 
         let is_unsafe = is(ConditionType::MemorySafe) && !holds && condition.reason != "NoPods";
         let is_tls_broken =
             is(ConditionType::TLSReady) && !holds && condition.reason != super::tls::IN_TRANSITION;
-        if is_alarm && holds || is_unsafe || is_tls_broken {
+        let is_about_copies = is(ConditionType::Durable)
+            && super::durability::WARNINGS.contains(&condition.reason.as_str());
+        if is_alarm && holds || is_about_copies || is_unsafe || is_tls_broken {
             events.push(note(true, &condition.reason, condition.message.clone()));
         } else if is(ConditionType::Ready) && condition.reason == "InvalidSpec" {
             events.push(note(true, "InvalidSpec", condition.message.clone()));

@@ -27,7 +27,10 @@ impl Facts<'_, '_> {
     pub(super) fn while_hibernated(&self, kind: ConditionType) -> Option<Judgement> {
         use ConditionType::{Available, Degraded, Ready, SlotsCovered, TopologyConverged};
         let is_affected = matches!(kind, Ready | Available | Degraded | SlotsCovered)
-            || matches!(kind, TopologyConverged | ConditionType::Reconciling);
+            || matches!(
+                kind,
+                TopologyConverged | ConditionType::Reconciling | ConditionType::Durable
+            );
         (is_affected && self.stage() == Stage::Down).then(|| no("Hibernated", DOWN))
     }
 

@@ -15,6 +15,7 @@ const OUT_OF_REACH: &[WaitingFor] = &[
     WaitingFor::SilentNode,
     WaitingFor::UnreachableNode,
     WaitingFor::ProofOfDeath,
+    WaitingFor::InSyncCopy,
 ];
 
 impl Facts<'_, '_> {
@@ -41,6 +42,7 @@ impl Facts<'_, '_> {
                     "Creating"
                 }
                 _ if self.lacks_a_copy_for_long(standing) => "Degraded",
+                _ if self.waiting(&[WaitingFor::Durability]).is_some() => "Updating",
                 _ => "Healing",
             }
         }

@@ -27,7 +27,11 @@ impl Facts<'_, '_> {
             return (true, "ThreeShardsOrMore", message.to_owned());
         }
         if let Some(obstacle) = &self.observed.arbiter_obstacle {
-            let remedy = "Fix this, or set spec.arbiters.enabled to false";
+            let remedy = if self.cluster.durability.is_in_use() {
+                "Fix this: spec.durability.mode Sync needs the arbiters"
+            } else {
+                "Fix this, or set spec.arbiters.enabled to false"
+            };
             return (false, "ArbitersBlocked", format!("{obstacle}. {remedy}"));
         }
         let pending = self.waiting(&[WaitingFor::Arbiters]);

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::api::directives::NEWER;
 use crate::api::{ClientAuth, Fsync, PersistenceMode, quantity};
-use crate::validate::ValidatedCluster;
+use crate::validate::{DurabilityStage, ValidatedCluster};
 
 /// Name of the ConfigMap.
 pub(super) fn name(cluster: &str) -> String {
@@ -126,6 +126,17 @@ fn in_use(cluster: &ValidatedCluster) -> String {
                 Fsync::Never => "no",
             },
         );
+    }
+    match cluster.durability.stage {
+        DurabilityStage::Off => {}
+        DurabilityStage::On { min_copies } => {
+            line("holdfast-durability", "sync");
+            line("holdfast-min-copies", &min_copies.to_string());
+        }
+        DurabilityStage::Disabling => {
+            line("holdfast-durability", "async");
+            line("holdfast-min-copies", "1");
+        }
     }
     if let Some(bytes) = cluster.max_memory_bytes {
         line("maxmemory", &bytes.to_string());

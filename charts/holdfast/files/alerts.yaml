@@ -34,6 +34,22 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} is at risk of losing data and needs intervention."
           description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The DataLossRisk condition gives the cause and the remedy."
+      - alert: HoldfastTooFewCopies
+        expr: holdfast_in_sync_copies < holdfast_min_copies
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.pod }} rejects writes because its shard has too few in-sync copies."
+          description: Bring its replicas back, or lower spec.durability.minCopies.
+      - alert: HoldfastNotDurable
+        expr: >-
+          holdfast_condition{condition="Durable"} == 0
+          unless ignoring (condition) holdfast_condition{condition="Hibernated"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} does not provide the durable writes that its spec asks for."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The Durable condition gives the cause and the remedy."
       - alert: HoldfastSlotsLost
         expr: increase(holdfast_slots_lost_total[30m]) > 0
         labels: {severity: critical}

@@ -23,6 +23,7 @@ pub struct Arbiters {
     /// Runs the arbiters, so that one or two shards fail over without the operator, even when a
     /// Kubernetes node crashes or is cut off. There are none with three or more shards, or without
     /// replicas. Defaults to `status.arbitersByDefault`, which is true for new clusters.
+    /// `durability.mode: Sync` enables them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// CPU and memory of each arbiter. Defaults to requests of 10m and 32Mi and a limit of 128Mi,

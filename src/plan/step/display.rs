@@ -54,6 +54,7 @@ impl Step {
             }
             Self::Meet { on, other, .. } => write!(f, "make {on} meet {other} at {}", other.ip),
             Self::Abandon { on, node_id } => write!(f, "make {on} abandon {node_id}"),
+            Self::AcceptLoss { on } => write!(f, "promote {on} and accept the data loss"),
             Self::Forget { on, node_id } => write!(f, "make {on} forget {node_id}"),
             Self::GiveUp { on, node_id, proof } => {
                 write!(f, "make {on} forget {node_id} and free its slots, because {proof}")

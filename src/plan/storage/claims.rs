@@ -152,6 +152,7 @@ fn is_dispensable(context: &Context<'_>, pod: &PodFact) -> bool {
     primary.pod.uid != pod.uid
         && primary.is_serving_primary()
         && !primary.slots.is_empty()
+        && primary.copies() != Some(0)
         && (has_lost_claim(context, pod) || has_data_on_disk(context, primary))
         && context.all_pods_exist()
         && context.observed.pods.iter().all(is_up)

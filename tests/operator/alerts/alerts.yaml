@@ -285,3 +285,27 @@ tests:
       - eval_time: 185m
         expr: 'count(ALERTS{alertname="HoldfastArchiveLagging",alertstate="firing"})'
         exp_samples: []
+  - name: a durable shard loses a spare copy and then a needed one, beside a hibernated cluster
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_in_sync_copies{pod="sync-0-0"}', values: "3 2x4 1x14 2x5"}
+      - {series: 'holdfast_min_copies{pod="sync-0-0"}', values: "2x26"}
+      - {series: 'holdfast_condition{name="sync",condition="Durable"}', values: "1x5 0x14 1x5"}
+      - {series: 'holdfast_condition{name="idle",condition="Durable"}', values: "0x26"}
+      - {series: 'holdfast_condition{name="idle",condition="Hibernated"}', values: "1x26"}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: 'count(ALERTS{alertname="HoldfastTooFewCopies",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 8m
+        expr: 'count(ALERTS{alertname="HoldfastTooFewCopies",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 12m
+        expr: 'count(ALERTS{alertname="HoldfastNotDurable",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 18m
+        expr: 'count(ALERTS{alertname="HoldfastNotDurable",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 23m
+        expr: 'count(ALERTS{alertname="HoldfastNotDurable",alertstate="firing"})'
+        exp_samples: []

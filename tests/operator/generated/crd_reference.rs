@@ -40,7 +40,7 @@ const KUBERNETES_TYPES: &[(&str, &str)] = &[
 ];
 
 /// The annotations that the operator reads from a RedisCluster.
-const ANNOTATIONS: [(&str, &str); 10] = [
+const ANNOTATIONS: [(&str, &str); 11] = [
     (
         api::ANNOTATION_CUTOVER,
         "Any text. Each change makes an import try its cutover once. The words `full` and \
@@ -74,6 +74,12 @@ const ANNOTATIONS: [(&str, &str); 10] = [
         api::ANNOTATION_REBALANCE,
         "Any text. Distributes the slots evenly, regardless of `spec.rebalance.policy` and \
          `tolerancePercent`. The operator removes it when done.",
+    ),
+    (
+        api::ANNOTATION_ACCEPT_LOSS,
+        "An `id` from `status.durability.outages`. That shard goes on with its best remaining \
+         copy, and loses the writes that this copy lacks. The operator removes it when done, or if \
+         the outage is over.",
     ),
     (
         api::ANNOTATION_EVICT,

@@ -14,6 +14,7 @@
 //! `cargo test` runs a sample. `tests/operator/exhaustive` runs every case and prints the counts.
 
 mod backups;
+mod durability;
 mod healing;
 mod operator;
 mod scenarios;

@@ -5,6 +5,7 @@
 
 mod balance;
 mod crash_points;
+mod durability;
 mod hazards;
 mod healing;
 mod integrations;

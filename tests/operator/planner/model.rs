@@ -8,6 +8,7 @@
 mod agent;
 mod arbiters;
 mod claims;
+mod durability;
 mod effects;
 mod interventions;
 mod lifecycle;
@@ -119,6 +120,7 @@ pub(crate) struct World {
     pub(crate) lacks_certificate: bool,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) arbiters: arbiters::Arbiters,
+    pub(crate) in_sync: durability::InSync,
     pub(crate) agent: agent::Agent,
     /// Keys in databases other than 0.
     pub(crate) other_keys: u64,
@@ -176,6 +178,7 @@ impl World {
             lacks_certificate: false,
             nodes: BTreeMap::new(),
             arbiters: arbiters::Arbiters::default(),
+            in_sync: durability::InSync::default(),
             agent: agent::Agent::default(),
             other_keys: 0,
             machines_gone: BTreeSet::new(),
@@ -214,6 +217,7 @@ impl World {
                 "nodeImage": self.carried.node_image.as_deref().unwrap_or_default(),
                 "backup": self.agent.status.backup,
                 "bootstrap": self.agent.status.bootstrap,
+                "durability": self.agent.status.durability,
                 "restart": self.carried.restart,
                 "templateVersion": self.carried.template_version.unwrap_or_default(),
             },
@@ -264,6 +268,7 @@ impl World {
         self.arbiters_tick();
         self.agent_tick();
         self.nodes_tick();
+        self.durability_tick();
     }
 
     fn remove_pods(&mut self) {

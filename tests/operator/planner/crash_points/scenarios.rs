@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::healing;
 use super::operator::Operator;
+use super::{durability, healing};
 use crate::model::World;
 
 /// A change to the world, and the number of the reconcile that it precedes.
@@ -455,6 +455,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         },
         then: &[(0, |world| world.deleting = true)],
     },
+    Scenario { name: "switch Sync on and off", before: two_shards, then: durability::ON_AND_OFF },
+    Scenario { name: "accept a loss in Sync", before: durability::spec, then: durability::LOSS },
     Scenario {
         name: "protect",
         before: two_shards,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast::facts::{ContainerFact, NodeView, Obstacle, ObstacleKind, PodFact};
 use holdfast::plan::Address;
 use holdfast::resources::{Kind, arbiter_pod_name};
+use holdfast_wire::durability::DurabilityState;
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{BootState, NodeState, PeerState};
 use holdfast_wire::voters::{VoterSet, Voters, VotingState};
@@ -55,6 +56,7 @@ impl World {
     }
 
     pub(super) fn arbiters_tick(&mut self) {
+        self.arbiters.is_supported |= self.uses_sync();
         let set = self.objects.get(&(Kind::StatefulSet, "cache-arbiter".to_owned()));
         let labels = set.map(|set| &set["spec"]["template"]["metadata"]["labels"]);
         let revision = labels.map(|all| all["holdfast.dev/revision"].as_str().unwrap().to_owned());
@@ -133,6 +135,7 @@ impl World {
             cluster_id: arbiter.cluster.clone(),
             boot: BootState::Ready,
             address: ip_of(arbiter.id),
+            durability: Some(DurabilityState::default()),
             tls_stage: self.written_tls_stage(),
             voting: Some(self.voting_with(others.map(|other| other.id), true)),
             peers: arbiter.knows.iter().map(peer).collect(),

@@ -214,6 +214,7 @@ impl World {
                 node.primary == Some(owner)
                     && node.boot.is_none()
                     && node.offset > 0
+                    && self.may_be_elected(*id)
                     && (node.failed.contains(&owner) && self.has_majority()
                         || self.nodes[&owner].lame && self.nodes[&owner].alive)
             });

@@ -35,6 +35,10 @@ fn password_secret(template: &serde_json::Value) -> Option<SecretKey> {
     Some(SecretKey { name: name.to_owned(), key: key.to_owned() })
 }
 
+fn certificate() -> CertificateState {
+    CertificateState { not_after_ms: i64::from(u32::MAX), ..Default::default() }
+}
+
 fn memory_of(template: &serde_json::Value) -> MemoryResources {
     let resources = &template["spec"]["containers"][0]["resources"];
     let of = |part: &str| resources[part]["memory"].as_str().map(str::to_owned);
@@ -220,12 +224,10 @@ impl World {
                 .collect(),
             open_slots: self.open_slots_of(id),
             tls_stage: self.tls_stage_of(id),
-            certificate: (self.has_directive("tls-port") == Some(true)).then(|| CertificateState {
-                not_after_ms: i64::from(u32::MAX),
-                ..Default::default()
-            }),
+            certificate: (self.has_directive("tls-port") == Some(true)).then(certificate),
             mode: (!self.has_old_nodes).then_some(node.mode),
             keys_in_other_databases: self.other_keys,
+            durability: self.durability_of(id),
             voting: self.voting_of(id),
             address: node.ip.clone(),
             port: 6379,

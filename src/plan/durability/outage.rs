@@ -1,0 +1,137 @@
+//! Durable shards that cannot elect a primary, and the user's decision to accept a data loss.
+//!
+//! ```text
+//!   the status names the outage ──> a user copies its ID into the annotation
+//!     ──> the status drops `since` ──> HOLDFAST ACCEPT-LOSS ──> the annotation is removed
+//! ```
+//!
+//! An ID has the time at which the outage was first reported, and a fingerprint of the shard. The
+//! time keeps a restored annotation from matching a later outage. The fingerprint does so when the
+//! shard recovered and failed again while no operator ran.
+
+use std::collections::BTreeSet;
+
+use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityMode};
+use crate::plan::arbiters::Voting;
+use crate::plan::topology::{Member, Topology, newest_set};
+use crate::plan::{Context, Plan, Step, WaitingFor};
+use crate::resources::{pod_name, shard_name};
+use crate::validate::{ValidatedCluster, fnv64};
+
+/// A durable shard that stays without a primary unless a node returns or a user intervenes.
+pub(crate) struct Outage<'t, 'a> {
+    pub(crate) shard: u16,
+    /// An in-sync copy responds, but too few voters do.
+    pub(crate) lacks_voters: bool,
+    /// The best remaining copy.
+    pub(crate) candidate: Option<&'t Member<'a>>,
+    /// The start of the outage's ID.
+    pub(crate) fingerprint: String,
+    /// The pods in which the in-sync copies were, if they do not respond.
+    missing: Vec<String>,
+}
+
+impl Outage<'_, '_> {
+    /// What has happened, and what to do.
+    pub(crate) fn message(&self, cluster: &ValidatedCluster) -> String {
+        let Self { shard, missing, .. } = self;
+        let cause = if self.lacks_voters {
+            "too few voters respond to confirm an in-sync copy as primary. Bring the other \
+             primaries or the arbiters back"
+                .to_owned()
+        } else if missing.is_empty() {
+            "no remaining copy is known to have every acknowledged write".to_owned()
+        } else {
+            format!("no in-sync copy responds. Bring {} back with its volume", missing.join(" or "))
+        };
+        let Some(candidate) = self.candidate else { return cause };
+        format!(
+            "{cause}. To go on with the {} keys of {} and lose the writes that it lacks, run \
+             kubectl holdfast accept-data-loss -n {} {} --shard {shard}",
+            candidate.state.keys, candidate.pod.name, cluster.namespace, cluster.name
+        )
+    }
+}
+
+/// Whether only a member of the in-sync set may become this shard's primary. While `Sync` is in
+/// force there is a set, even if the remaining copies do not know it.
+pub(in crate::plan) fn is_guarded(cluster: &ValidatedCluster, members: &[&Member<'_>]) -> bool {
+    let has_copy = |one: &&Member<'_>| one.state.keys > 0 || one.state.has_copy == Some(true);
+    newest_set(members).is_some()
+        || cluster.durability.reported.mode == DurabilityMode::Sync && members.iter().any(has_copy)
+}
+
+pub(crate) fn outages<'t, 'a>(
+    cluster: &ValidatedCluster,
+    topology: &'t Topology<'a>,
+    voting: &Voting<'_>,
+) -> Vec<Outage<'t, 'a>> {
+    let idle = topology.owners().filter(|one| one.is_lame() || one.copies() == Some(0));
+    let silent = topology.heard.values().filter(|node| !node.slots.is_empty());
+    // The operator alone may be unable to reach a primary.
+    let silent = silent.filter(|node| {
+        !node.connected || node.fail || topology.replicas_of(node.id).all(|one| !one.state.link_up)
+    });
+    let shards: BTreeSet<u16> =
+        idle.map(|one| one.pod.shard).chain(silent.filter_map(|node| node.shard)).collect();
+    let has_majority = voting.has_majority()
+        && (!voting.voters.has_primaries() || topology.owners().count() * 2 > topology.voters());
+    shards.into_iter().filter_map(|shard| outage(cluster, topology, shard, has_majority)).collect()
+}
+
+fn outage<'t, 'a>(
+    cluster: &ValidatedCluster,
+    topology: &'t Topology<'a>,
+    shard: u16,
+    has_majority: bool,
+) -> Option<Outage<'t, 'a>> {
+    let members = topology.shard_members(shard);
+    let set = newest_set(&members).cloned().unwrap_or_default();
+    let in_sync = members.iter().filter(|member| member.is_in(&set)).count();
+    let can_elect = in_sync > 0 && (has_majority || in_sync == set.members.len());
+    let is_changing = members.iter().any(|member| member.is_loading() || member.is_leaving());
+    if !is_guarded(cluster, &members) || can_elect || is_changing {
+        return None;
+    }
+    // A new node that has not joined the shard could not claim its slots.
+    let joined = members.iter().copied().filter(|one| one.primary_id.is_some() || !one.is_empty());
+    let candidate = joined.max_by_key(|one| {
+        let is_complete = !one.is_lame() && one.state.has_copy != Some(false);
+        (one.is_in(&set), is_complete, one.state.offset, one.state.keys)
+    });
+    let silent = || topology.heard.values().filter(|node| node.shard == Some(shard));
+    let in_set = silent().filter(|node| set.members.contains(&node.id.to_string()));
+    let ordinals = in_set.filter_map(|node| Some(node.place?.1));
+    let missing = ordinals.filter(|ordinal| members.iter().all(|one| one.pod.ordinal != *ordinal));
+    let last_seen: Vec<_> = silent().map(|node| (&node.boot_id, node.offset)).collect();
+    let state = (set.version, candidate.map(|one| &one.state.boot_id), last_seen);
+    Some(Outage {
+        shard,
+        lacks_voters: in_sync > 0,
+        candidate,
+        fingerprint: format!("{shard}-{:016x}", fnv64(format!("{state:?}").as_bytes())),
+        missing: missing.map(|ordinal| pod_name(&cluster.name, shard, ordinal)).collect(),
+    })
+}
+
+/// Reports the outages, and ends the one whose loss a user has accepted.
+pub(in crate::plan) fn resolve(context: &Context<'_>, plan: &mut Plan) {
+    let (cluster, settings) = (context.cluster, &context.cluster.durability);
+    let outages = outages(cluster, &context.topology, &context.voting);
+    for outage in &outages {
+        let is_lost = !outage.lacks_voters && context.whole_shard_answers(outage.shard);
+        let reason = if is_lost { WaitingFor::LostSlots } else { WaitingFor::InSyncCopy };
+        plan.wait(reason, &shard_name(&cluster.name, outage.shard), outage.message(cluster));
+    }
+    let named = outages.iter().find(|one| settings.accepted_loss.starts_with(&one.fingerprint));
+    match named.filter(|_| settings.is_loss_accepted()).and_then(|outage| outage.candidate) {
+        // Otherwise a crash of the operator could leave `since` from before the loss.
+        Some(candidate) if settings.reported.since.is_empty() => {
+            plan.steps.push(Step::AcceptLoss { on: candidate.address() });
+        }
+        None if !settings.accepted_loss.is_empty() => {
+            plan.steps.push(Step::Annotate { name: ANNOTATION_ACCEPT_LOSS, value: None });
+        }
+        _ => {}
+    }
+}

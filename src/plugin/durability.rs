@@ -1,0 +1,50 @@
+//! Durable mode: its line in `status`, and `accept-data-loss`.
+
+use kube::ResourceExt;
+
+use super::operations::{annotate, follow};
+use super::{PluginError, Session, Wait};
+use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityStatus};
+
+#[derive(clap::Args)]
+pub(super) struct AcceptLoss {
+    /// Name of the cluster.
+    name: String,
+    /// Index of the shard, as the Durable condition names it.
+    #[arg(long)]
+    shard: u16,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+impl AcceptLoss {
+    pub(super) async fn run(&self, session: &Session) -> Result<(), PluginError> {
+        let Self { name, shard, wait } = self;
+        let outage_in = |status: &DurabilityStatus| {
+            status.outages.iter().find(|outage| outage.shard == *shard).cloned()
+        };
+        let status = session.cluster(name).await?.status.unwrap_or_default();
+        let Some(outage) = outage_in(&status.durability) else {
+            return Err(PluginError::Order(format!(
+                "shard {shard} of {name} has no data loss to accept; see kubectl holdfast status \
+                 {name}"
+            )));
+        };
+        annotate(session, name, ANNOTATION_ACCEPT_LOSS, &outage.id).await?;
+        let wanted = format!("shard {shard} has an in-sync copy again");
+        follow(session, name, wait.duration(), &wanted, |cluster, status| {
+            let listed = status.shard_status.get(usize::from(*shard));
+            !cluster.annotations().contains_key(ANNOTATION_ACCEPT_LOSS)
+                && outage_in(&status.durability).is_none()
+                && listed.is_none_or(|shard| !shard.primary.is_empty())
+        })
+        .await
+    }
+}
+
+/// The mode in force, as one line. Empty for `Async`.
+pub(super) fn summary(DurabilityStatus { since, min_copies, .. }: &DurabilityStatus) -> String {
+    let since = if since.is_empty() { String::new() } else { format!(" since {since}") };
+    let line = |copies| format!("Durability: Sync{since}, minCopies {copies}\n");
+    min_copies.map(line).unwrap_or_default()
+}

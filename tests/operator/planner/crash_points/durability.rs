@@ -1,0 +1,23 @@
+//! Happenings for the scenarios of durable mode.
+
+use serde_json::{Value, json};
+
+use super::scenarios::Happening;
+use crate::durability::{accept_loss, lose_last_copy};
+
+pub(super) fn spec() -> Value {
+    json!({"shards": 1, "storage": {"size": "1Gi"}, "durability": {"mode": "Sync"}})
+}
+
+pub(super) const ON_AND_OFF: &[Happening] = &[
+    (0, |world| world.spec["durability"] = json!({"mode": "Sync"})),
+    (0, |world| world.spec["replicasPerShard"] = json!(2)),
+    (40, |world| assert_eq!(world.written_min_copies(), Some(2))),
+    (40, |world| world.spec["durability"] = json!({})),
+];
+
+pub(super) const LOSS: &[Happening] = &[
+    (0, lose_last_copy),
+    (8, accept_loss),
+    (18, |world| assert_eq!(world.in_sync.accepted_losses, 1)),
+];

@@ -1,0 +1,169 @@
+//! The in-sync sets. All nodes of a shard share one view of its set.
+//!
+//! One node a tick follows the ConfigMap, and a replica joins some ticks after its link is up, so
+//! that a planner which does not wait for either is caught.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast::plan::{FailoverMode, Step};
+use holdfast_wire::durability::DurabilityState;
+use holdfast_wire::id::NodeId;
+
+use super::World;
+
+const JOIN_TICKS: u8 = 3;
+
+#[derive(Clone, Default)]
+pub(crate) struct InSync {
+    /// The version and the members, by the name of the shard.
+    sets: BTreeMap<String, (u64, BTreeSet<NodeId>)>,
+    /// `holdfast-min-copies` of each node that is configured `sync`.
+    configured: BTreeMap<NodeId, u32>,
+    linked_ticks: BTreeMap<NodeId, u8>,
+    pub(crate) accepted_losses: usize,
+}
+
+impl World {
+    /// `holdfast-min-copies` in the ConfigMap, if that says `sync`.
+    pub(crate) fn written_min_copies(&self) -> Option<u32> {
+        self.has_directive("holdfast-durability sync").filter(|has| *has)?;
+        (1..=6).find(|n| self.has_directive(&format!("holdfast-min-copies {n}")) == Some(true))
+    }
+
+    pub(super) fn uses_sync(&self) -> bool {
+        self.spec["durability"]["mode"] == "Sync"
+    }
+
+    fn shard_of(&self, id: NodeId) -> &str {
+        self.nodes[&id].pod.rsplit_once('-').unwrap().0
+    }
+
+    /// The set of the node's shard, unless the node has not joined the shard yet.
+    fn set_of(&self, id: NodeId) -> Option<&(u64, BTreeSet<NodeId>)> {
+        let set = self.in_sync.sets.get(self.shard_of(id))?;
+        (set.1.contains(&id) || self.nodes[&id].primary.is_some()).then_some(set)
+    }
+
+    pub(super) fn may_be_elected(&self, id: NodeId) -> bool {
+        self.set_of(id).is_none_or(|(_, members)| members.contains(&id))
+    }
+
+    fn keeps_up(&self, id: NodeId, primary: NodeId) -> bool {
+        let node = &self.nodes[&id];
+        node.alive && (id == primary || node.primary == Some(primary) && node.link_up)
+    }
+
+    pub(super) fn durability_of(&self, id: NodeId) -> Option<DurabilityState> {
+        let (version, members) = self.set_of(id).cloned().unwrap_or_default();
+        let serves = self.nodes[&id].primary.is_none() && self.has_arbiter_majority();
+        (!self.has_old_nodes).then(|| DurabilityState {
+            is_configured: self.in_sync.configured.contains_key(&id),
+            min_copies: self.in_sync.configured.get(&id).copied().unwrap_or(1),
+            is_active: !members.is_empty(),
+            version: (0, version),
+            is_member: members.contains(&id),
+            copies: members.iter().filter(|one| serves && self.keeps_up(**one, id)).count() as u32,
+            members: members.iter().map(NodeId::to_string).collect(),
+        })
+    }
+
+    /// Whether a primary has too few copies, or a failed member that it cannot drop.
+    pub(crate) fn fails_writes(&self) -> bool {
+        let owners = self.alive_ids().into_iter().filter(|id| !self.nodes[id].slots.is_empty());
+        owners
+            .filter_map(|id| self.durability_of(id))
+            .any(|own| own.is_active && own.copies < own.min_copies.max(own.members.len() as u32))
+    }
+
+    pub(super) fn durability_tick(&mut self) {
+        let written = self.written_min_copies();
+        let InSync { sets, configured, .. } = &mut self.in_sync;
+        sets.retain(|shard, _| self.volumes.keys().any(|name| name.contains(&format!("{shard}-"))));
+        if written.is_none() && configured.is_empty() && sets.is_empty() {
+            return;
+        }
+        let alive = self.alive_ids();
+        let configured = &mut self.in_sync.configured;
+        if let Some(id) = alive.iter().find(|id| configured.get(id) != written.as_ref()) {
+            configured.remove(id);
+            configured.extend(written.map(|copies| (*id, copies)));
+        }
+        let is_sync = written.is_some() || alive.iter().any(|id| configured.contains_key(id));
+        let lacks = |line| self.has_directive(line) == Some(false);
+        if is_sync && (lacks("appendonly yes") || lacks("appendfsync always") || self.has_old_nodes)
+        {
+            self.violations.push("a node would reject its configuration".to_owned());
+        }
+        for (id, node) in &self.nodes {
+            let ticks = self.in_sync.linked_ticks.entry(*id).or_default();
+            *ticks = if node.alive && node.link_up { ticks.saturating_add(1) } else { 0 };
+        }
+        alive.into_iter().for_each(|id| self.maintain_set(id));
+    }
+
+    fn maintain_set(&mut self, id: NodeId) {
+        let (node, shard) = (&self.nodes[&id], self.shard_of(id).to_owned());
+        let replicas = || self.nodes.keys().filter(|one| **one != id && self.keeps_up(**one, id));
+        if node.primary.is_some() || node.slots.is_empty() && replicas().next().is_none() {
+            return;
+        }
+        let (version, old) = self.set_of(id).cloned().unwrap_or_default();
+        let owners = self.nodes.values().filter(|node| !node.slots.is_empty()).count();
+        let has_voters = self.arbiters.voters.has_arbiters() || owners >= 3;
+        if !(old.iter().all(|one| self.nodes[one].alive) || has_voters && self.has_majority()) {
+            return;
+        }
+        let Some(min_copies) = self.in_sync.configured.get(&id) else {
+            self.in_sync.sets.remove(&shard);
+            return;
+        };
+        let joining = replicas().filter(|one| self.in_sync.linked_ticks[one] >= JOIN_TICKS);
+        let mut new: BTreeSet<_> = old.iter().chain(joining).copied().chain([id]).collect();
+        for failed in old.iter().filter(|one| !self.keeps_up(**one, id)) {
+            if new.len() > *min_copies as usize {
+                new.remove(failed);
+            }
+        }
+        self.in_sync.sets.insert(shard, (version + u64::from(new != old), new));
+    }
+
+    /// Records a step that overrides the set, and refuses what the nodes would refuse.
+    pub(super) fn check_in_sync(&mut self, step: &Step) -> Result<(), String> {
+        let is_last = |id: &NodeId| {
+            let mut sets = self.in_sync.sets.values().map(|(_, members)| members);
+            sets.any(|set| set.contains(id) && set.iter().all(|one| !self.nodes[one].alive))
+                && self.nodes.values().any(|node| node.alive && node.primary == Some(*id))
+        };
+        let overrides = match step {
+            Step::Failover { on, mode, .. } => {
+                let is_takeover = *mode == FailoverMode::Takeover;
+                !self.may_be_elected(on.node_id) || is_takeover && self.set_of(on.node_id).is_some()
+            }
+            Step::Forget { node_id, .. } | Step::GiveUp { node_id, .. } => is_last(node_id),
+            Step::Abandon { node_id, .. } => {
+                self.set_of(*node_id).is_some() && self.may_be_elected(*node_id)
+            }
+            _ => false,
+        };
+        if overrides {
+            self.violations.push(format!("the in-sync set is overridden: {step}"));
+            return Err("refused".into());
+        }
+        Ok(())
+    }
+
+    pub(super) fn accept_loss(&mut self, id: NodeId) -> Result<(), String> {
+        let primary = self.nodes[&id].primary.unwrap_or(id);
+        if self.nodes[&primary].alive && self.has_arbiter_majority() {
+            return Err("the shard is served".into());
+        }
+        if !self.agent.status.durability.since.is_empty() {
+            self.violations.push("the status still guarantees the lost writes".to_owned());
+        }
+        let version = self.set_of(id).map_or(0, |(version, _)| version + 1);
+        self.in_sync.sets.insert(self.shard_of(id).to_owned(), (version, [id].into()));
+        self.in_sync.accepted_losses += 1;
+        self.promote(id);
+        Ok(())
+    }
+}
