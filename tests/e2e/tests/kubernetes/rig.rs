@@ -19,3 +19,4 @@ mod maintenance;
 mod namespaced;
 mod operator_crash;
 mod outages;
+mod sync;
