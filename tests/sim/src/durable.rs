@@ -98,6 +98,9 @@ pub(crate) fn on_ready(world: &mut World, host: HostId, ready: &Ready) -> Result
     if let Some(routing) = ready.routing.as_ref().filter(|_| is_first) {
         server.migrations.inherit(&routing.transit.leaving);
     }
+    if ready.commit_rules.is_some() {
+        checks::acknowledges(world, host)?;
+    }
     match ready.role {
         Some(RoleChange::Primary { .. }) if !is_first => checks::promoted(world, host),
         _ => Ok(()),
@@ -115,7 +118,8 @@ fn run(world: &mut World, shape: &Shape) -> Result<(), String> {
     operator.lasts_ms_max = FAULTS_MS;
     for _ in 0..STAGES {
         match world.dice.index(16) {
-            0..6 => random_faults(world)?,
+            0..5 => random_faults(world)?,
+            5 => restart_shard(world)?,
             6..9 => migrate_and_strike(world, !operator.arbiters.is_empty())?,
             9 => lose_volume(world)?,
             10 => liveness::usurped(world)?,
@@ -286,6 +290,20 @@ fn race(world: &mut World) -> Result<(), String> {
     let victim = pick(world, &[primary, replica]);
     let ms = strike(world, victim);
     world.run_until(world.now + ms + 500)
+}
+
+/// All nodes of a shard crash at nearly the same time, and return in any order, some without data.
+fn restart_shard(world: &mut World) -> Result<(), String> {
+    note(world, "restarts of a whole shard");
+    let primary = pick(world, &owners(world));
+    for host in replicas_of(world, primary).into_iter().chain([primary]) {
+        let (keeps_data, down_ms) = (world.dice.percent(70), world.dice.between(100, 2000));
+        world.crash(host, keeps_data);
+        world.after(down_ms, Due::Start(host));
+        let ms = world.dice.between(0, 100);
+        world.run_until(world.now + ms)?;
+    }
+    world.run_until(world.now + 2000)
 }
 
 /// Starts an empty node, and waits until all nodes know it.

@@ -98,12 +98,25 @@ pub(super) fn promoted(world: &mut World, host: HostId) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that a replica begins to acknowledge only to the primary that its record names.
+pub(super) fn acknowledges(world: &World, host: HostId) -> Result<(), String> {
+    let place = &world.hosts[host];
+    let Some(node) = &place.node else { return Ok(()) };
+    let Some(primary) = node.routing().my_primary else { return Ok(()) };
+    let is_named = node.records().any(|(_, record)| record.primary == primary);
+    if place.server.commit.acknowledges_as().is_some() && !is_named {
+        return Err(format!("D2: host {host} helps a replaced primary to commit"));
+    }
+    Ok(())
+}
+
 /// The host of a member, unless that copy no longer exists.
 fn holder(world: &World, member: Member) -> Option<HostId> {
     let seen = &world.durable.records;
     let host = world.hosts.iter().position(|host| host.id == member.node)?;
-    (!seen.lost.contains(&member.copy) && seen.copies.get(&host) == Some(&member.copy))
-        .then_some(host)
+    // A node that has started again must have noticed the loss itself.
+    let is_lost = seen.lost.contains(&member.copy) && world.hosts[host].node.is_none();
+    (!is_lost && seen.copies.get(&host) == Some(&member.copy)).then_some(host)
 }
 
 pub(super) fn members_are_complete(world: &World) -> Result<(), String> {
