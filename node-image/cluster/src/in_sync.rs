@@ -225,15 +225,9 @@ impl Node {
             return;
         };
         let Some(peer) = self.peers.get(&id).filter(|peer| !peer.is_replica) else { return };
-        let is_newer = peer.config_epoch > self.own_config_epoch();
-        let replaces = match (self.slots.has_slots(id), self.slots.has_slots(current)) {
-            _ if self.is_primary() && (!self.owns_as_told() || self.is_outside_set(self.id)) => {
-                true
-            }
-            (true, false) => true,
-            (false, true) => false,
-            _ => is_newer,
-        };
+        // A replica's record may be older than its view of the slots.
+        let rank = |id: NodeId| (self.slots.has_slots(id), self.config_epoch_of(id));
+        let replaces = self.is_primary() || rank(id) > rank(current);
         if replaces && peer.shard == Some(self.shard) && peer.boot.is_some() {
             self.follow(id, true);
         }

@@ -165,6 +165,10 @@ impl Node {
         let accepted = offered.or(ours.accepted.as_ref());
         if (promised, accepted) != (ours.promised, ours.accepted.as_ref()) {
             let (record, accepted) = (ours.record.clone(), accepted.cloned());
+            if shard == self.shard && self.is_primary() {
+                // Competing with the winner of an election would only delay it.
+                self.in_sync.agreement.propose_at = self.now.plus(REPEAT_MS);
+            }
             self.store_register(shard, Register { record, promised, accepted });
         }
     }
