@@ -13,6 +13,7 @@
 //! Needs root, `unshare`, `setpriv`, `ip` and `nft`.
 
 mod client;
+mod durability;
 mod episodes;
 mod false_alarms;
 mod large_cluster;
@@ -31,7 +32,7 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 
 use episodes::{Episode, Fault};
 use nodes::{Cluster, Program};
@@ -42,7 +43,10 @@ type Failure = Box<dyn std::error::Error>;
 
 #[derive(Debug, Parser)]
 #[command(about = "Measure lost writes and unavailability when primaries fail")]
+#[command(args_conflicts_with_subcommands = true)]
 struct Args {
+    #[command(subcommand)]
+    mode: Option<Mode>,
     /// Path of the Holdfast node binary.
     #[arg(long, default_value = "target/node/holdfast-node")]
     ours: PathBuf,
@@ -97,6 +101,12 @@ struct Args {
     json: Option<PathBuf>,
 }
 
+#[derive(Debug, Subcommand)]
+enum Mode {
+    /// Check that durable mode loses no acknowledged write and is linearizable.
+    Durability(durability::Args),
+}
+
 fn main() -> ExitCode {
     run().unwrap_or_else(|error| {
         eprintln!("failed: {error}");
@@ -108,6 +118,9 @@ fn run() -> Result<ExitCode, Failure> {
     let args = Args::parse();
     if let Some(code) = network::enter()? {
         return Ok(ExitCode::from(code as u8));
+    }
+    if let Some(Mode::Durability(args)) = &args.mode {
+        return durability::run(args);
     }
     let mut options = Vec::new();
     if let Some(timeout) = args.node_timeout_ms {

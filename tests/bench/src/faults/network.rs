@@ -49,8 +49,9 @@ fn succeed(command: &mut Command) -> Result<(), Failure> {
     Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
 }
 
-/// Cuts these addresses off from all others.
+/// Cuts these addresses off from all others. It replaces the partition of their subnet, 127.0.N.0.
 pub fn cut(side: &[Ipv4Addr], way: Way) -> Result<(), Failure> {
+    let table = table(side.first().map_or(0, |ip| ip.octets()[2]));
     let side = side.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(", ");
     let out = format!("ip saddr {{ {side} }} ip daddr != {{ {side} }} drop\n");
     let into = format!("ip saddr != {{ {side} }} ip daddr {{ {side} }} drop\n");
@@ -61,14 +62,23 @@ pub fn cut(side: &[Ipv4Addr], way: Way) -> Result<(), Failure> {
     };
     // The table is replaced in one transaction.
     filter(&format!(
-        "add table ip faults\ndelete table ip faults\ntable ip faults {{\n chain cut {{\n \
+        "add {table}\ndelete {table}\n{table} {{\n chain cut {{\n \
          type filter hook output priority 0\n {rules} }}\n }}\n"
     ))
 }
 
-/// Every packet arrives again.
+/// Ends the partition in the default subnet.
 pub fn mend() -> Result<(), Failure> {
-    filter("add table ip faults\ndelete table ip faults\n")
+    mend_subnet(0)
+}
+
+/// Ends the partition in one subnet.
+pub fn mend_subnet(subnet: u8) -> Result<(), Failure> {
+    filter(&format!("add {0}\ndelete {0}\n", table(subnet)))
+}
+
+fn table(subnet: u8) -> String {
+    format!("table ip faults{subnet}")
 }
 
 fn filter(script: &str) -> Result<(), Failure> {

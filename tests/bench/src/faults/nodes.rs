@@ -3,8 +3,10 @@
 //! Server n belongs to shard n % 3. Roles change, and more servers may join. The servers are killed
 //! when this process exits, however it exits.
 
+use std::fs::File;
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -61,6 +63,8 @@ pub struct Cluster {
     pub servers: Vec<Server>,
     /// Faults meet the first so many shards.
     pub victims: usize,
+    /// The third byte of its addresses. Clusters that run at once differ in it.
+    pub subnet: u8,
     root: tempfile::TempDir,
 }
 
@@ -171,6 +175,14 @@ impl Server {
         Ok(std::fs::read_to_string(self.dir.join("nodes.conf"))?.contains("strays"))
     }
 
+    /// Deletes all its files but the log.
+    pub fn wipe(&self) -> Result<(), Failure> {
+        let log = std::fs::read(self.log())?;
+        std::fs::remove_dir_all(&self.dir)?;
+        std::fs::create_dir(&self.dir)?;
+        Ok(std::fs::write(self.log(), log)?)
+    }
+
     /// Its log.
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
@@ -180,7 +192,26 @@ impl Server {
 impl Cluster {
     /// Without any server yet.
     pub fn empty() -> Result<Self, Failure> {
-        Ok(Cluster { servers: Vec::new(), victims: SHARDS, root: tempfile::tempdir()? })
+        Ok(Cluster { servers: Vec::new(), victims: SHARDS, subnet: 0, root: tempfile::tempdir()? })
+    }
+
+    /// The temporary directory that holds those of the servers.
+    pub fn dir(&self) -> &Path {
+        self.root.path()
+    }
+
+    /// Kills the servers, but keeps [`Self::dir`].
+    pub fn keep_files(self) -> PathBuf {
+        self.root.keep()
+    }
+
+    /// Appends a line to every server's log.
+    pub fn annotate_logs(&self, line: &str) -> Result<(), Failure> {
+        let line = format!("=== {line}\n");
+        for server in &self.servers {
+            File::options().append(true).open(server.log())?.write_all(line.as_bytes())?;
+        }
+        Ok(())
     }
 
     /// Starts the servers and joins them.
@@ -208,7 +239,7 @@ impl Cluster {
         let n = self.servers.len();
         let dir = self.root.path().join(n.to_string());
         std::fs::create_dir(&dir)?;
-        let ip = Ipv4Addr::new(127, 0, 0, 11 + n as u8);
+        let ip = Ipv4Addr::new(127, 0, self.subnet, 11 + n as u8);
         let (host, port) = (ip.to_string(), PORT.to_string());
         let mut process = Process::new(&program.path, &dir);
         for directive in ["--bind", "--bind-source-addr", "--cluster-announce-ip"] {
@@ -229,7 +260,7 @@ impl Cluster {
         server.process.spawn(&["env", "TZ=UTC", "setpriv", "--pdeathsig", "KILL"])?;
         let began = Instant::now();
         while server.ask("PING").map_or(true, |said| text(&said) != "PONG") {
-            if began.elapsed() > WHOLE {
+            if began.elapsed() > WHOLE || !server.process.is_running() {
                 return Err(format!("{} does not answer", server.log().display()).into());
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -237,7 +268,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn join(&self) -> Result<(), Failure> {
+    /// Assigns the slots to the first servers, and makes the others their replicas.
+    pub fn join(&self) -> Result<(), Failure> {
         let Some((first, others)) = self.servers.split_first() else { return Ok(()) };
         for (n, server) in self.servers.iter().enumerate() {
             server.order(&format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1))?;
@@ -251,7 +283,7 @@ impl Cluster {
             first.meet(other)?;
         }
         let (primaries, replicas) = self.servers.split_at(SHARDS);
-        for (primary, replica) in primaries.iter().zip(replicas) {
+        for (primary, replica) in primaries.iter().cycle().zip(replicas) {
             replica.follow(primary)?;
         }
         Ok(())

@@ -1,0 +1,146 @@
+//! A cluster with any number of replicas, and the steps that the operator would take on it.
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use holdfast_testkit::field;
+use holdfast_wire::slot::key_slot;
+
+use super::{Args, Subject};
+use crate::Failure;
+use crate::client::text;
+use crate::nodes::{Cluster, Program, SHARDS, Server};
+
+/// How long a step of the recovery may take.
+pub const RECOVERY: Duration = Duration::from_secs(40);
+
+pub struct Shards {
+    pub cluster: Cluster,
+    program: Rc<Program>,
+    copies: usize,
+    is_sync: bool,
+}
+
+/// Repeats `attempt` until it succeeds. After `timeout` it returns the last error.
+pub fn retry<T>(
+    timeout: Duration,
+    mut attempt: impl FnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return Ok(value),
+            Err(error) if began.elapsed() > timeout => {
+                return Err(format!("after {timeout:?}: {error}").into());
+            }
+            // The pause grows, so that short waits are timed precisely and long ones are cheap.
+            Err(_) => std::thread::sleep((began.elapsed() / 8).min(Duration::from_millis(100))),
+        }
+    }
+}
+
+impl Shards {
+    pub fn new(args: &Args, subject: Subject, subnet: u8) -> Result<Self, Failure> {
+        let mut cluster = Cluster::empty()?;
+        cluster.subnet = subnet;
+        let (copies, is_sync) = (usize::from(args.replicas) + 1, subject == Subject::Sync);
+        Ok(Shards { cluster, program: subject.program(args), copies, is_sync })
+    }
+
+    pub fn form(&mut self) -> Result<(), Failure> {
+        for _ in 0..SHARDS * self.copies {
+            self.cluster.add(&self.program)?;
+        }
+        self.cluster.join()
+    }
+
+    /// The nodes of a shard, in any role.
+    pub fn members(&self, shard: usize) -> Vec<usize> {
+        (0..self.copies).map(|copy| shard + copy * SHARDS).collect()
+    }
+
+    /// The only primary among `nodes`.
+    pub fn primary_among(&self, nodes: &[usize]) -> Result<usize, Failure> {
+        let is_primary =
+            |n: &usize| self.cluster.servers[*n].role().is_ok_and(|role| role.0 == "master");
+        match nodes.iter().copied().filter(is_primary).collect::<Vec<_>>()[..] {
+            [primary] => Ok(primary),
+            ref all => Err(format!("nodes {nodes:?} have {} primaries", all.len()).into()),
+        }
+    }
+
+    pub fn primary(&self, shard: usize) -> Result<&Server, Failure> {
+        Ok(&self.cluster.servers[self.primary_among(&self.members(shard))?])
+    }
+
+    /// Succeeds if all nodes are healthy, all copies are in sync, and no migration is running.
+    pub fn check_settled(&self) -> Result<(), Failure> {
+        if let Some(ip) = self.cluster.stranger() {
+            return Err(format!("{ip} is down or does not see all nodes as healthy").into());
+        }
+        for server in &self.cluster.servers {
+            server.wait_well(Duration::ZERO)?;
+        }
+        for shard in 0..SHARDS {
+            let primary = self.primary(shard)?;
+            let copies = if self.is_sync {
+                field(&text(&primary.ask("CLUSTER INFO")?), "holdfast_in_sync_copies")
+            } else {
+                (primary.role()?.1 + 1).to_string()
+            };
+            if copies != self.copies.to_string() {
+                return Err(format!("{} has {copies:?} in-sync copies", primary.ip).into());
+            }
+            let jobs = text(&primary.ask("CLUSTER GETSLOTMIGRATIONS")?);
+            let mut states = jobs.split(", state, ").skip(1).filter_map(|s| s.split(',').next());
+            if let Some(state) = states.find(|s| !["success", "failed", "cancelled"].contains(s)) {
+                return Err(format!("{} has a migration in state {state}", primary.ip).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// The only shard that serves a list, and the list's elements.
+    pub fn read(&self, key: &str) -> Result<(usize, Vec<String>), Failure> {
+        let mut found = Vec::new();
+        for shard in 0..SHARDS {
+            let reply = self.primary(shard)?.ask(&format!("LRANGE {key} 0 -1"))?;
+            found.extend(reply.as_array().map(|all| (shard, all.iter().map(text).collect())));
+        }
+        if found.len() != 1 {
+            return Err(format!("{} shards serve {key}", found.len()).into());
+        }
+        Ok(found.remove(0))
+    }
+
+    /// Starts an atomic migration of the keys' slots. Returns when it was requested.
+    pub fn migrate(&self, keys: &[String], from: usize, to: usize) -> Result<Instant, Failure> {
+        let range = |key: &String| format!("{0} {0}", key_slot(key.as_bytes()).0);
+        let ranges = keys.iter().map(range).collect::<Vec<_>>().join(" ");
+        retry(RECOVERY, || {
+            let (source, id) = (self.primary(from)?, text(&self.primary(to)?.ask("CLUSTER MYID")?));
+            let began = Instant::now();
+            source.order(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {id}"))?;
+            Ok(began)
+        })
+    }
+
+    /// Replaces the dead node `n` by an empty replica, once its shard has a primary.
+    pub fn replace(&mut self, n: usize, old_id: &str) -> Result<(), Failure> {
+        let primary = retry(RECOVERY, || self.primary_among(&self.members(n % SHARDS)))?;
+        for server in self.cluster.servers.iter().filter(|server| server.is_alive()) {
+            retry(RECOVERY, || match server.order(&format!("CLUSTER FORGET {old_id}")) {
+                // FORGET spreads by gossip.
+                Err(error) if error.to_string().contains("Unknown node") => Ok(()),
+                result => result,
+            })?;
+        }
+        self.cluster.servers[n].wipe()?;
+        self.cluster.start(n)?;
+        let servers = &self.cluster.servers;
+        for other in servers.iter().filter(|other| other.ip != servers[n].ip) {
+            servers[n].meet(other)?;
+        }
+        servers[n].follow(&servers[primary])
+    }
+}
