@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use holdfast_wire::resp::request::encode_into;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
@@ -86,6 +87,10 @@ impl Connection {
             (workload.request)(&mut self.unsent, keys, random, workload);
         }
         self.missing = workload.pipeline;
+        if let Some(command) = workload.after_batch {
+            encode_into(&mut self.unsent, command);
+            self.missing += 1;
+        }
         self.sent_at = Instant::now();
         self.send()
     }

@@ -13,6 +13,7 @@ mod cgroup;
 mod churn;
 mod client;
 mod crowd;
+mod durability;
 mod fixed_rate;
 mod growth;
 mod latency;
@@ -48,7 +49,7 @@ struct Args {
     #[arg(long, default_value_t = 21600)]
     port: u16,
     /// Run only workloads and memory cases whose name contains this. In the sweep, run only this
-    /// command or family.
+    /// command or family. With `--durability`, run only this subject: sync, async or valkey.
     #[arg(long)]
     only: Vec<String>,
     /// Duration of one run, in seconds.
@@ -100,6 +101,9 @@ struct Args {
     /// Measure only the CPU time and peak memory of every command, at two sizes.
     #[arg(long)]
     sweep: bool,
+    /// Measure only the cost of durable mode. The peer must be Valkey.
+    #[arg(long)]
+    durability: bool,
     /// How many times the sweep measures a case before it counts as over a limit.
     #[arg(long, default_value_t = 3)]
     attempts: usize,
@@ -129,6 +133,9 @@ impl Args {
 
 fn main() -> Result<(), Failure> {
     let args = Args::parse();
+    if args.durability {
+        return durability::measure(&args);
+    }
     if args.sweep {
         return run_sweep(&args);
     }

@@ -204,6 +204,7 @@ impl Bench<'_> {
     /// Writes a second, until it is over.
     fn write(&self, is_over: &AtomicBool) -> Result<f64, Failure> {
         let workload = Workload {
+            after_batch: None,
             name: String::new(),
             pipeline: 1,
             value: VALUE_BYTES,

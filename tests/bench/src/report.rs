@@ -18,7 +18,8 @@ pub struct Report {
     memory_headed: bool,
 }
 
-fn median<R>(runs: &[R], of: fn(&R) -> f64) -> Option<f64> {
+/// The median of one figure over the runs.
+pub fn median<R>(runs: &[R], of: fn(&R) -> f64) -> Option<f64> {
     let mut all: Vec<f64> = runs.iter().map(of).collect();
     all.sort_by(f64::total_cmp);
     all.get(all.len() / 2).copied()

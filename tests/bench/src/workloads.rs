@@ -41,6 +41,12 @@ impl Keys {
         Keys(all.filter(served).take(count).collect())
     }
 
+    /// Splits them into two sets.
+    pub fn halves(mut self) -> (Keys, Keys) {
+        let second = Keys(self.0.split_off(self.0.len() / 2));
+        (self, second)
+    }
+
     /// A key of them.
     pub fn any(&self, random: &mut Random) -> &[u8] {
         self.0.get(random.below(self.0.len())).map_or(&[], |key| &key[..])
@@ -67,6 +73,8 @@ pub struct Workload {
     pub request: Request,
     /// Sets the keys that are read.
     pub prepare: Prepare,
+    /// A command that ends each batch. It does not count as a request.
+    pub after_batch: Option<&'static [&'static str]>,
 }
 
 const TEXT: [u8; 16384] = [b'x'; 16384];
@@ -173,7 +181,7 @@ fn eval(out: &mut Vec<u8>, keys: &Keys, random: &mut Random, _: &Workload) {
 pub fn all() -> Vec<Workload> {
     let mut all = Vec::new();
     let mut add = |name: String, pipeline, value, request: Request, prepare: Prepare| {
-        all.push(Workload { name, pipeline, value, request, prepare });
+        all.push(Workload { name, pipeline, value, request, prepare, after_batch: None });
     };
     for value in [16, 128, 1024, 16384] {
         for pipeline in [1, 16, 64] {

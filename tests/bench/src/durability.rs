@@ -1,0 +1,210 @@
+//! The cost of durable mode, compared with asynchronous replication and with Valkey's WAITAOF.
+//!
+//! Each subject is a cluster of three primaries with `appendfsync always`. The load goes to the
+//! first primary, which has one replica. Nothing is pinned, and AOF rewrites are off.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use holdfast_testkit::{TIMEOUT, field, free_port, poll};
+
+use crate::load::{self, Connection, Run, Seen, Shape};
+use crate::report::median;
+use crate::servers::{Program, SLOTS_END, Server};
+use crate::workloads::{self, Keys, Random, Workload};
+use crate::{Args, Failure};
+
+const SYNC: &str = "sync";
+const ASYNC: &str = "async";
+const VALKEY: &str = "valkey";
+const OPTIONS: &str = "--cluster-enabled yes --appendonly yes --appendfsync always \
+    --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
+/// The time between two writes of the paced writer.
+const PACE: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Case {
+    Writes,
+    Reads,
+    ReadsWithWriter,
+    SingleWriter,
+}
+
+impl Case {
+    fn is_read(self) -> bool {
+        matches!(self, Case::Reads | Case::ReadsWithWriter)
+    }
+
+    /// The subject to compare Sync with, and the lowest ratio of their throughputs.
+    fn target(self) -> Option<(&'static str, f64)> {
+        match self {
+            Case::Writes => Some((VALKEY, 1.0)),
+            Case::Reads | Case::ReadsWithWriter => Some((ASYNC, 0.9)),
+            Case::SingleWriter => None,
+        }
+    }
+}
+
+/// Two disjoint sets of keys over the same slots.
+struct Data {
+    read: Keys,
+    written: Keys,
+}
+
+struct Subject {
+    name: &'static str,
+    /// Three primaries, and the replica of the first.
+    servers: [Server; 4],
+}
+
+fn ask(server: &Server, line: &str) -> Result<String, Failure> {
+    let reply = server.client()?.ask(&line.split(' ').collect::<Vec<_>>())?;
+    Ok(String::from_utf8(reply)?)
+}
+
+/// Repeats a command until its reply contains `expected`.
+fn until(server: &Server, line: &str, expected: &str) -> Result<(), Failure> {
+    poll(TIMEOUT, || ask(server, line).ok()?.contains(expected).then_some(()))
+        .ok_or_else(|| format!("{line}: no {expected} in {:?}", ask(server, line)).into())
+}
+
+fn workload(name: &str) -> Result<Workload, Failure> {
+    Ok(workloads::all().into_iter().find(|one| one.name == name).ok_or("no such workload")?)
+}
+
+impl Subject {
+    fn start(args: &Args, name: &'static str, data: &Data) -> Result<Self, Failure> {
+        let mut options: Vec<&str> = OPTIONS.split(' ').collect();
+        if name == SYNC {
+            options.extend(["--holdfast-durability", "sync", "--holdfast-min-copies", "1"]);
+        }
+        let start = || {
+            let path = if name == VALKEY { &args.peer } else { &args.ours }.clone();
+            Program { path, port: free_port(), core: None, cluster: false }.start_with(&options)
+        };
+        let subject = Subject { name, servers: [start()?, start()?, start()?, start()?] };
+        let [primary, .., replica] = &subject.servers;
+        let ranges = [(0, SLOTS_END), (SLOTS_END + 1, 10922), (10923, 16383)];
+        for (n, (server, (first, last))) in subject.servers.iter().zip(ranges).enumerate() {
+            until(server, &format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1), "+OK")?;
+            until(server, &format!("CLUSTER ADDSLOTSRANGE {first} {last}"), "+OK")?;
+        }
+        for other in &subject.servers[1..] {
+            until(primary, &format!("CLUSTER MEET 127.0.0.1 {}", other.port()), "+OK")?;
+        }
+        let id = ask(primary, "CLUSTER MYID")?;
+        let id = id.lines().last().unwrap_or_default();
+        until(replica, &format!("CLUSTER REPLICATE {id}"), "+OK")?;
+        for server in &subject.servers {
+            until(server, "CLUSTER INFO", "cluster_state:ok")?;
+        }
+        subject.settle()?;
+        let set = workload("set 128 p16")?;
+        for keys in [&data.read, &data.written] {
+            (set.prepare)(&mut primary.client()?, keys, &set)?;
+        }
+        subject.settle()?;
+        Ok(subject)
+    }
+
+    /// Waits until the replica has caught up. Returns the primary's config epoch, which changes
+    /// with the in-sync set.
+    fn settle(&self) -> Result<String, Failure> {
+        let [primary, .., replica] = &self.servers;
+        until(replica, "INFO replication", "master_link_status:up")?;
+        if self.name == SYNC {
+            until(primary, "CLUSTER INFO", "holdfast_in_sync_copies:2")?;
+        }
+        let offset = |server: &Server| server.client()?.info("replication", "master_repl_offset");
+        let end = offset(primary)?;
+        poll(TIMEOUT, || offset(replica).ok().filter(|at| *at >= end)).ok_or("the replica lags")?;
+        Ok(field(&ask(primary, "CLUSTER INFO")?, "cluster_my_epoch"))
+    }
+
+    fn run(&self, args: &Args, case: Case, data: &Data, seed: u64) -> Result<Run, Failure> {
+        let (name, keys, connections) = match case {
+            Case::Writes => ("set 128 p16", &data.written, args.clients),
+            Case::Reads | Case::ReadsWithWriter => ("get 128 p16", &data.read, args.clients),
+            Case::SingleWriter => ("set 128 p1", &data.written, 1),
+        };
+        let after_batch = (self.name == VALKEY).then_some(&["WAITAOF", "1", "1", "0"][..]);
+        let workload = Workload { after_batch, ..workload(name)? };
+        // A lone WAITAOF can take a second, and the run must see one complete.
+        let is_slow = self.name == VALKEY && case == Case::SingleWriter;
+        let seconds = if is_slow { args.seconds.max(2.5) } else { args.seconds };
+        let shape = Shape { connections, seconds, seed };
+        let (primary, epoch) = (&self.servers[0], self.settle()?);
+        let is_over = AtomicBool::new(case != Case::ReadsWithWriter);
+        let run = std::thread::scope(|scope| {
+            let writer = scope.spawn(|| write_paced(primary, &data.written, &is_over));
+            let run = load::run(primary, &workload, keys, shape);
+            is_over.store(true, Relaxed);
+            writer.join().map_err(|_| "the paced writer panicked")??;
+            run
+        })?;
+        if self.settle()? != epoch {
+            return Err(format!("{}: the in-sync set changed during {case:?}", self.name).into());
+        }
+        run.filter(|run| run.per_second > 0.0)
+            .ok_or_else(|| format!("{} refused or stalled during {case:?}", self.name).into())
+    }
+}
+
+/// Writes on a schedule without waiting for replies, so that every subject gets the same rate.
+fn write_paced(server: &Server, keys: &Keys, is_over: &AtomicBool) -> Result<(), Failure> {
+    let (set, mut connection) = (workload("set 128 p1")?, Connection::new(server.port())?);
+    let (mut due, mut random) = (Instant::now(), Random(0));
+    while !is_over.load(Relaxed) {
+        connection.add(&set, keys, &mut random)?;
+        due += PACE;
+        std::thread::sleep(due.saturating_duration_since(Instant::now()));
+        if connection.receive(&mut [0; 4096])? == Seen::Refused {
+            return Err("a paced write was refused".into());
+        }
+    }
+    Ok(())
+}
+
+/// Prints all cases. Fails if Sync misses a target.
+pub fn measure(args: &Args) -> Result<(), Failure> {
+    let (read, written) = Keys::new(args.keys, true).halves();
+    let data = Data { read, written };
+    let names = [SYNC, ASYNC, VALKEY].into_iter();
+    let names = names.filter(|name| args.only.is_empty() || args.only.iter().any(|o| o == name));
+    let subjects: Vec<_> =
+        names.map(|name| Subject::start(args, name, &data)).collect::<Result<_, _>>()?;
+    let mut missed = Vec::new();
+    for case in [Case::Writes, Case::Reads, Case::ReadsWithWriter, Case::SingleWriter] {
+        let entrants = subjects.iter().filter(|one| !(case.is_read() && one.name == VALKEY));
+        let mut results: Vec<_> = entrants.map(|subject| (subject, Vec::new())).collect();
+        for round in 0..args.runs {
+            for (subject, runs) in &mut results {
+                runs.push(subject.run(args, case, &data, round as u64)?);
+            }
+        }
+        if !show(case, &results) {
+            missed.push(case);
+        }
+    }
+    if missed.is_empty() { Ok(()) } else { Err(format!("below the target: {missed:?}").into()) }
+}
+
+/// Prints the medians of a case. Returns false if its target was missed.
+fn show(case: Case, results: &[(&Subject, Vec<Run>)]) -> bool {
+    println!("{:<16} requests/s  primary CPU us/request   p50 us   p99 us", format!("{case:?}"));
+    for (subject, runs) in results {
+        let of = |figure| median(runs, figure).unwrap_or(f64::NAN);
+        let (rate, cpu) = (of(|run| run.per_second), of(|run| run.cpu_us));
+        let (p50, p99) = (of(|run| run.p50_us), of(|run| run.p99_us));
+        println!("  {:<14} {rate:>10.0} {cpu:>23.2} {p50:>8.0} {p99:>8.0}", subject.name);
+    }
+    let Some((baseline, target)) = case.target() else { return true };
+    let rate = |name| {
+        let (_, runs) = results.iter().find(|(subject, _)| subject.name == name)?;
+        median(runs, |run| run.per_second)
+    };
+    let ratio = rate(SYNC).zip(rate(baseline)).map(|(sync, baseline)| sync / baseline);
+    let shown = ratio.map_or("NOT RUN".to_owned(), |ratio| format!("{ratio:.2}"));
+    println!("  {SYNC} / {baseline}: {shown} (target: at least {target:.1})");
+    ratio.is_none_or(|ratio| ratio >= target)
+}
