@@ -4,7 +4,7 @@
 # PROGRAM:PACKAGE
 DEBIAN_TOOLS=(redis-server:redis-server redis-cli:redis-tools buildah:buildah tclsh:tcl node:nodejs
   npm:npm javac:default-jdk-headless mvn:maven strace:strace pgrep:procps cc:build-essential
-  openssl:openssl shellcheck:shellcheck)
+  openssl:openssl shellcheck:shellcheck ip:iproute2 nft:nftables)
 TOOLS=$CACHE/tools
 export HOLDFAST_PYTHON=$TOOLS/venv/bin/python HOLDFAST_CHECKOV=$TOOLS/venv/bin/checkov
 PATH=$PATH:$TOOLS/conda/bin:$TOOLS/prometheus/usr/bin
