@@ -15,7 +15,8 @@ use tokio::signal::unix::{SignalKind, signal};
 /// A Kubernetes operator for Redis Cluster, with online scaling, rolling updates and automatic
 /// failover.
 ///
-/// Replication is asynchronous: a failure can lose recent writes that had not reached a replica.
+/// By default, a failure can lose recent writes that had not reached a replica. Set
+/// spec.durability.mode to Sync to prevent that.
 #[derive(Parser)]
 #[command(name = "holdfast", version)]
 struct Cli {

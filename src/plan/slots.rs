@@ -46,8 +46,12 @@ pub(super) fn slots(context: &Context<'_>, plan: &mut Plan) {
     }
     let is_draining = holders.iter().any(|holder| !holder.stays && holder.count > 0);
     if is_draining && super::arbiters::are_awaited(context) {
-        let message = "the scale-in waits until the arbiters vote; to go on without them, set \
-                       spec.arbiters.enabled to false";
+        let message = if context.cluster.durability.is_in_use() {
+            "the scale-in waits until the arbiters vote"
+        } else {
+            "the scale-in waits until the arbiters vote; to go on without them, set \
+             spec.arbiters.enabled to false"
+        };
         return plan.wait(WaitingFor::Arbiters, &context.cluster.name, message.to_owned());
     }
     if is_draining && !has_room(context) {

@@ -46,9 +46,9 @@ impl Outage<'_, '_> {
         };
         let Some(candidate) = self.candidate else { return cause };
         format!(
-            "{cause}. To go on with the {} keys of {} and lose the writes that it lacks, run \
+            "{cause}. To go on with {} (keys: {}) and lose the writes that it lacks, run \
              kubectl holdfast accept-data-loss -n {} {} --shard {shard}",
-            candidate.state.keys, candidate.pod.name, cluster.namespace, cluster.name
+            candidate.pod.name, candidate.state.keys, cluster.namespace, cluster.name
         )
     }
 }
