@@ -87,11 +87,12 @@ fn of_operator() -> Families {
     families(&metrics.text().unwrap())
 }
 
-/// The metrics of a replica in a cluster, which are a superset of a primary's.
+/// The metrics of a replica in a cluster, plus those that only a durable primary has.
 fn of_node() -> Families {
     let mut facts = Facts { volume: Some(VolumeState::default()), ..Facts::default() };
     facts.health.cluster_enabled = true;
     facts.health.role = NodeRole::Replica;
+    facts.copies = Some((2, 1));
     families(&metrics_text(facts).unwrap())
 }
 
