@@ -28,6 +28,8 @@ pub struct CommitRules {
     /// The term (`replica_data.rs`) to which `is_confirmed` and `acknowledges` apply.
     pub(crate) term: u64,
     pub(crate) is_active: bool,
+    /// `copy` reflects what startup found.
+    pub(crate) is_loaded: bool,
     /// The ID of this node's copy. While there is one, the data must not be replaced.
     pub(crate) copy: Option<u64>,
     /// The record names the primary that this replica follows.
@@ -68,6 +70,7 @@ pub struct CommitReport {
     pub(crate) serial: u64,
     /// A restart would find the data in the append-only file.
     pub(crate) has_file: bool,
+    pub(crate) is_damaged: bool,
     pub(crate) needs_full_sync: bool,
     pub(crate) replicas: Vec<(Member, Progress)>,
 }
@@ -174,9 +177,14 @@ impl Commit {
         if self.applies() { self.offset } else { u64::MAX }
     }
 
-    /// The ID of this node's copy, as nodes.conf has it.
-    pub fn copy(&self) -> Option<u64> {
-        self.rules.copy
+    /// The files lack data that was once fsynced. Report this before [`crate::Event::Booted`].
+    pub fn note_damage(&mut self) {
+        self.report.is_damaged = true;
+    }
+
+    /// True once a restart could no longer take a damaged copy for a member.
+    pub fn is_damage_saved(&self) -> bool {
+        self.rules.is_loaded || !self.rules.is_active
     }
 
     /// On a replica: the copy ID to send with each fsynced offset, if the primary may count it.
@@ -212,8 +220,13 @@ impl Commit {
             self.offset = log.end;
         }
         let (serial, needs_full_sync) = (self.rules.serial, self.needs_full_sync);
-        let report =
-            CommitReport { serial, has_file: log.synced.is_some(), needs_full_sync, replicas };
+        let report = CommitReport {
+            serial,
+            has_file: log.synced.is_some(),
+            needs_full_sync,
+            replicas,
+            ..self.report
+        };
         std::mem::replace(&mut self.report, report) != self.report
     }
 

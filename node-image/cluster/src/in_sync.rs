@@ -48,6 +48,7 @@ pub(crate) struct InSync {
     /// The shard whose data this node holds, and the ID of that copy.
     copy: Option<(ShardId, u64)>,
     is_loaded: bool,
+    has_obstacle: bool,
     /// A proposal of this process was agreed, and every record since then names this node.
     is_confirmed: bool,
     /// The confirmation that must be complete before the present lease counts.
@@ -120,7 +121,7 @@ impl Node {
         self.follow_recorded_primary();
         self.in_sync.is_confirmed &= self.is_primary() && self.is_member();
         self.maintain_copy();
-        if self.record().is_none() && self.may_begin_records() {
+        if self.record().is_none() && self.may_begin_records() && !self.reports_obstacle() {
             let (slots, slots_epoch) = (self.slots.of(self.id), self.config_epoch);
             self.begin_records(Record { slots, slots_epoch, ..Record::default() });
         }
@@ -145,11 +146,19 @@ impl Node {
             && self.told.is_none()
             && self.may_take_epoch().is_ok()
             && self.leases.shown.allows(self.now)
-            && self.migrating.is_empty()
-            && self.importing.is_empty()
             && is_used()
             && !self.slots.owners().any(is_rival)
-            && self.peers.values().all(|peer| peer.kind != Kind::Foreign)
+    }
+
+    /// True while something that a user must remove keeps durable mode off. Logs it once.
+    fn reports_obstacle(&mut self) -> bool {
+        let is_open = !self.migrating.is_empty() || !self.importing.is_empty();
+        let has_obstacle = is_open || self.peers.values().any(|peer| peer.kind == Kind::Foreign);
+        if !std::mem::replace(&mut self.in_sync.has_obstacle, has_obstacle) && has_obstacle {
+            let what = if is_open { "no slot is open" } else { "no node runs Redis or Valkey" };
+            self.log(LogLevel::Warning, format!("Durable mode stays off until {what}."));
+        }
+        has_obstacle
     }
 
     /// Starts a series of records with these slots, and this node as the only member.
@@ -264,6 +273,7 @@ impl Node {
             serial: old.serial,
             term,
             is_active: record.is_some(),
+            is_loaded: self.in_sync.is_loaded,
             copy: self.in_sync.copy.map(|(_, copy)| copy),
             acknowledges: follows_record && !self.wants_to_leave(),
             is_confirmed: confirmed.is_some(),
@@ -292,6 +302,11 @@ impl Node {
             is_active: record.is_some(),
             version: self.in_sync.agreement.record(self.shard).map_or((0, 0), |one| one.version),
             members: members.map(|member| member.node.to_string()).collect(),
+            witnesses: record
+                .iter()
+                .flat_map(|one| &one.witnesses)
+                .map(NodeId::to_string)
+                .collect(),
             is_member: self.is_member(),
             copies: self.in_sync_copies() as u32,
         }

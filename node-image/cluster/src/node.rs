@@ -434,7 +434,7 @@ impl Node {
     }
 
     fn booted(&mut self, has_data_mark: bool, keys: u64) {
-        self.on_data_loaded(has_data_mark);
+        self.on_data_loaded(has_data_mark || self.facts.commit.is_damaged);
         let owns = self.is_primary() && self.slots.has_slots(self.id);
         if owns && has_data_mark && keys == 0 && !self.config.is(Mutant::NeverLame) {
             self.lame = true;

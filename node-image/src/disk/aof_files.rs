@@ -61,7 +61,7 @@ impl AofNames {
         self.dir.join(&self.stem)
     }
 
-    fn manifest(&self) -> PathBuf {
+    pub(crate) fn manifest(&self) -> PathBuf {
         self.path(&format!("{}.manifest", self.stem))
     }
 

@@ -23,8 +23,8 @@ pub fn on_message(core: &mut Core, message: FromBus) {
         FromBus::Routing(map) => on_routing(core, map),
         FromBus::Leave { is_needed } => write_lease::on_news(core, is_needed),
         FromBus::Role(role) => {
+            durability::on_role(core, &role);
             if matches!(role, RoleChange::ReplicaOf { .. }) {
-                durability::on_successor(core);
                 write_lease::on_successor(core);
                 migration::forget_all(core);
             } else if core.replication.is_replica() {
@@ -32,7 +32,6 @@ pub fn on_message(core: &mut Core, message: FromBus) {
                 migration::announcements::on_promotion(core);
                 persistence::data_marker::on_loss_accepted(core);
             }
-            core.durability.commit.set_role(&role);
             replication::on_role(core, role);
         }
         FromBus::CommitRules(rules) => durability::on_rules(core, rules),

@@ -1,24 +1,25 @@
-//! Durable mode on the command thread: feeds the commit rule, and admits commands by it.
+//! Durable mode on the command thread: feeds the commit rule, and tracks whether to serve.
 //!
 //! ```text
 //!   serving ── no lease, no confirmation or too few copies ──> commands wait ──> errors
 //! ```
 //!
-//! The rule itself is `holdfast_cluster::commit`. Only `persistence/held_output.rs` releases output,
-//! and `dependencies.rs` decides what each reply waits for.
+//! The rule itself is `holdfast_cluster::commit`. `admission.rs` decides which commands run, and
+//! `dependencies.rs` what their replies wait for. Only `held_output.rs` releases output.
 
+pub(crate) mod admission;
 pub(crate) mod dependencies;
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use holdfast_cluster::Millis;
 use holdfast_cluster::commit::{Commit, CommitRules, LogState};
+use holdfast_cluster::{Millis, RoleChange};
 use holdfast_wire::bus::in_sync::Member;
 
 use crate::base::durable;
-use crate::disk::TRUNCATED_MARK;
+use crate::disk::{TRUNCATED_MARK, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::dispatch::write_lease;
 use crate::engine::persistence::{self, boot, held_output};
@@ -29,10 +30,6 @@ use crate::messages::bus::ToBus;
 const COPIES_MS_MAX: u64 = 2000;
 /// The same for a lease and its confirmation, which a voter's restart can delay by over a second.
 const LEASE_MS_MAX: u64 = 5000;
-
-const NO_COPIES: &str = "NOREPLICAS Not enough in-sync copies to commit; see holdfast-min-copies";
-const NOT_CONFIRMED: &str =
-    "CLUSTERDOWN This primary cannot confirm that it has every acknowledged write";
 
 /// The command thread's state of durable mode.
 #[derive(Debug, Default)]
@@ -47,15 +44,14 @@ pub(crate) struct Durability {
     is_draining: bool,
     /// The end offset and time of each turn whose writes are not committed.
     uncommitted: VecDeque<(u64, Instant)>,
-    /// The mark of a truncated file, and the copy ID that must be gone before it is deleted.
-    truncated: Option<(PathBuf, Option<u64>)>,
-}
-
-/// What happens to a command that uses the data.
-pub(crate) enum Verdict {
-    Run,
-    Wait,
-    Refuse(&'static str),
+    /// Up to here, only entries that change no data are uncommitted.
+    unchanged_until: u64,
+    /// This node was replaced, and still has writes that its successor may lack.
+    has_lost_tail: bool,
+    /// Since when the slots of a migration are closed.
+    closed_since_ms: Option<u64>,
+    /// The mark of a truncated file, until nodes.conf has no copy ID for that data.
+    truncated: Option<PathBuf>,
 }
 
 impl Durability {
@@ -75,14 +71,9 @@ impl Durability {
         self.is_failing
     }
 
-    /// `needs_commit` is true for a write, and for a read of uncommitted data.
-    pub(crate) fn admit(&self, needs_commit: bool) -> Verdict {
-        match (self.may_serve, self.is_failing) {
-            (true, _) if !needs_commit || !self.is_blocked() => Verdict::Run,
-            (_, false) => Verdict::Wait,
-            (true, true) => Verdict::Refuse(NO_COPIES),
-            (false, true) => Verdict::Refuse(NOT_CONFIRMED),
-        }
+    /// The offset up to which the log has no uncommitted change.
+    pub(crate) fn committed(&self) -> u64 {
+        self.commit.offset().max(self.unchanged_until)
     }
 }
 
@@ -96,6 +87,7 @@ pub(crate) fn on_rules(core: &mut Core, rules: CommitRules) {
     }
     let is_new_copy = commit.acknowledges_as() != acknowledged_as;
     if commit.is_confirmed() && !was_confirmed {
+        core.durability.unchanged_until = 0;
         dependencies::reset(core);
     }
     if is_new_copy && replication::is_in_sync(core) {
@@ -103,26 +95,45 @@ pub(crate) fn on_rules(core: &mut Core, rules: CommitRules) {
     }
 }
 
-/// True if `check-aof --fix` has discarded data, so that this copy must leave the in-sync set.
-pub(crate) fn was_truncated(core: &mut Core) -> bool {
-    let mark = Some(persistence::names(&core.config).path(TRUNCATED_MARK)).filter(|it| it.exists());
-    core.durability.truncated = mark.map(|mark| (mark, core.durability.commit.copy()));
-    core.durability.truncated.is_some() && core.config.is_durable()
+/// Before loading: notes whether the files are older than the copy that joined the in-sync set.
+pub(crate) fn check_files(core: &mut Core) -> std::io::Result<()> {
+    let names = persistence::names(&core.config);
+    let mark = names.path(TRUNCATED_MARK);
+    // Startup is about to turn the snapshot into a new append-only file.
+    if core.config.is_durable()
+        && !names.manifest().exists()
+        && snapshot_path(&core.config).exists()
+    {
+        std::fs::create_dir_all(names.path(""))?;
+        durable::replace(&mark, b"")?;
+    }
+    if mark.exists() {
+        core.durability.commit.note_damage();
+        core.durability.truncated = Some(mark);
+        replication::report(core);
+    }
+    Ok(())
 }
 
-/// This primary has been replaced. Its successor may lack what is not committed.
-pub(crate) fn on_successor(core: &mut Core) {
-    if core.durability.commit.offset() < core.log.end() {
+/// Applies a role change. A successor may lack what this node has not committed.
+pub(crate) fn on_role(core: &mut Core, role: &RoleChange) {
+    let is_replica = matches!(role, RoleChange::ReplicaOf { .. });
+    if is_replica && core.durability.committed() < core.log.end() {
         held_output::abandon(core);
+        core.durability.has_lost_tail = true;
     }
-    core.durability.uncommitted.clear();
+    let state = &mut core.durability;
+    state.commit.set_role(role);
+    state.uncommitted.clear();
+    state.has_lost_tail &= is_replica;
+    state.unchanged_until = 0;
 }
 
 /// Reports the final offset of a switchover once it is committed. The successor acknowledges
 /// nothing after that, and waiting clients would be disconnected.
 pub(crate) fn report_pause(core: &mut Core) {
     let (offset, is_paused) = (core.log.end(), core.pauses.is_handing_over());
-    core.durability.is_draining = is_paused && core.durability.commit.offset() < offset;
+    core.durability.is_draining = is_paused && core.durability.committed() < offset;
     if is_paused && !core.durability.is_draining {
         core.to_bus.send(ToBus::WritesPaused { offset });
     }
@@ -137,6 +148,8 @@ pub(crate) fn begin_turn(core: &mut Core, has_lease: bool) -> bool {
     let (now_ms, is_switchover) = (core.shared.clock.now_ms(), core.pauses.is_handing_over());
     let (is_stalled, is_loading) = (held_output::is_stalled(core), boot::is_loading(core));
     let state = &mut core.durability;
+    let is_closed = core.migrations.exports.closes_any();
+    state.closed_since_ms = is_closed.then(|| state.closed_since_ms.unwrap_or(now_ms));
     state.may_serve = state.commit.may_serve(has_lease) && !is_switchover;
     let cannot_commit = !state.may_serve || state.commit.lacks_copies() || is_stalled;
     let is_blocked = cannot_commit && !is_switchover && !is_loading;
@@ -144,10 +157,9 @@ pub(crate) fn begin_turn(core: &mut Core, has_lease: bool) -> bool {
     let wait_ms = if state.may_serve { COPIES_MS_MAX } else { LEASE_MS_MAX };
     let is_failing = state.blocked_since_ms.is_some_and(|since| now_ms - since >= wait_ms);
     if !std::mem::replace(&mut state.is_failing, is_failing) && is_failing {
-        let error = if state.may_serve { NO_COPIES } else { NOT_CONFIRMED };
-        tracing::warn!("Durable mode is refusing writes: {error}.");
+        tracing::warn!("Durable mode is refusing writes: {}.", admission::failure(core));
     }
-    state.may_serve
+    core.durability.may_serve
 }
 
 /// Advances the committed offset. Called when the turn's log is complete.
@@ -157,6 +169,9 @@ pub(crate) fn end_turn(core: &mut Core) {
             core.durability.uncommitted.push_back((core.log.end(), Instant::now()));
         }
         advance(core);
+        if core.durability.commit.is_confirmed() && core.durability.uncommitted.is_empty() {
+            core.durability.unchanged_until = core.log.end();
+        }
     }
     if core.durability.is_draining {
         report_pause(core);
@@ -189,8 +204,11 @@ pub(crate) fn cron(core: &mut Core) {
         held_output::abandon(core);
         write_lease::give_up(core);
     }
-    let Durability { commit, truncated, .. } = &mut core.durability;
-    if let Some((mark, _)) = truncated.take_if(|(_, copy)| copy.is_none() || *copy != commit.copy())
+    core.durability.has_lost_tail &= !replication::is_in_sync(core);
+    // The first rules arrive before the first role.
+    let is_saved =
+        !replication::may_have_to_follow(core) && core.durability.commit.is_damage_saved();
+    if let Some(mark) = core.durability.truncated.take_if(|_| is_saved)
         && let Err(error) = durable::remove(&mark)
     {
         tracing::warn!("failed to delete {}: {error}", mark.display());

@@ -86,6 +86,69 @@ fn a_write_to_several_slots_holds_back_reads_of_each_in_standalone_mode() {
 }
 
 #[test]
+fn a_write_before_client_durability_off_keeps_its_guarantee() {
+    let (cluster, _arbiters) = shard(&["--holdfast-min-copies", "2"]);
+    let mut writer = Connection::open(cluster.nodes[0].port).unwrap();
+    cluster.nodes[1].signal("STOP");
+    let pipeline = "SET new 1\r\nCLIENT DURABILITY OFF\r\n".to_owned() + &"PING\r\n".repeat(1100);
+    writer.write(pipeline.as_bytes()).unwrap();
+    let reply = writer.read();
+    assert!(reply.iter().all(|text| text.contains("NOREPLICAS")), "{reply:?}");
+}
+
+#[test]
+fn without_enough_copies_only_what_needs_a_commit_fails() {
+    let (mut cluster, _arbiters) =
+        shard(&["--holdfast-min-copies", "2", "--holdfast-log-marks", "yes"]);
+    let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    assert_eq!(primary.ask("SET {old}brief 1 PX 4000"), "OK");
+    replica.kill();
+    eventually("it cannot expire", || primary.ask("GET {old}brief").contains("NOREPLICAS"));
+    assert_eq!(primary.ask("GET old"), "1");
+    assert!(send(primary, "XREAD BLOCK 300 STREAMS s $").read().is_ok());
+}
+
+#[test]
+fn slots_stay_closed_while_the_target_shard_of_a_handoff_is_down() {
+    let options = [
+        "--holdfast-durability",
+        "sync",
+        "--cluster-require-full-coverage",
+        "no",
+        "--enable-debug-command",
+        "yes",
+    ];
+    let mut cluster = Cluster::create(3, 0, &[&AOF[..], &options].concat());
+    let [source, target, _] = &mut cluster.nodes[..] else { unreachable!() };
+    eventually("a write is committed", || source.ask("SET bar 1") == "OK");
+    await_copies(target, "1");
+    assert_eq!(target.ask("DEBUG MIGRATION-HOLD 3"), "OK");
+    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5061 5061 NODE {}", target.id());
+    assert_eq!(source.ask(&migrate), "OK");
+    let is_closed = || send(source, "GET bar").read().unwrap().contains("TRYAGAIN");
+    eventually("the handoff is overdue", is_closed);
+    target.kill();
+    // Longer than the source waits for a failed target in the default mode.
+    std::thread::sleep(Duration::from_secs(4));
+    assert!(is_closed());
+    target.restart();
+    eventually("one side serves", || [&source, &target].iter().any(|it| it.ask("GET bar") == "1"));
+}
+
+#[test]
+fn a_primary_that_starts_from_an_old_snapshot_yields_to_its_replica() {
+    let (mut cluster, _arbiters) = shard(&["--holdfast-min-copies", "2"]);
+    let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    assert_eq!([primary.ask("SAVE"), primary.ask("SET new 1")], ["OK", "OK"]);
+    replica.kill();
+    primary.kill();
+    std::fs::remove_dir_all(primary.dir.join("appendonlydir")).unwrap();
+    primary.restart();
+    replica.restart();
+    eventually("the replica serves the write", || replica.ask("GET new") == "1");
+}
+
+#[test]
 fn a_replica_that_missed_a_write_is_promoted_only_by_accepting_the_loss() {
     let (mut cluster, _arbiters) = shard(&[]);
     let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };

@@ -16,6 +16,8 @@ pub struct DurabilityState {
     pub version: (u64, u64),
     /// The node IDs in the set, including the primary's.
     pub members: Vec<String>,
+    /// The node IDs of the voters whose majority a change needs while a member is absent.
+    pub witnesses: Vec<String>,
     /// This node is in the set, and still has the copy of the data with which it joined.
     pub is_member: bool,
     /// On a primary that serves: the members that keep up, including itself. Otherwise 0.

@@ -79,7 +79,7 @@ pub(crate) fn begin_batch(core: &mut Core, continues: bool) {
     note_writes(core);
     let turn = continues.then(|| core.current_turn());
     core.durability.dependencies.batch =
-        Batch { began_at: core.log.end(), turn, ..Batch::default() };
+        Batch { began_at: core.log.end(), turn, is_broad: false, began_durable: continues };
 }
 
 /// The batch uses the keys of a slot, or with `None` any key.

@@ -94,7 +94,7 @@ impl Exports {
     }
 
     /// True when some slot is closed.
-    pub(super) fn closes_any(&self) -> bool {
+    pub(crate) fn closes_any(&self) -> bool {
         self.held.is_some() || self.running.values().any(|export| export.is_closed)
     }
 

@@ -84,6 +84,9 @@ pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), Boot
     core.persistence.boot.began_ms = core.now_ms;
     core.persistence.save.begin(core.now_ms);
     save::remove_abandoned(&core.config);
+    durability::check_files(core).map_err(|error| {
+        BootError::Content(format!("failed to mark the data as outdated: {error}"))
+    })?;
     let (manifest, loader) = source(core)?;
     let found = loader.is_some();
     let loader = loader.unwrap_or_else(|| Loader::of(VecDeque::new(), options(core)));
@@ -423,8 +426,7 @@ fn announce(core: &mut Core, found: bool) {
         }
     }
     held_output::hold(core);
-    let has_data_mark = durability::was_truncated(core) || is_bereft;
-    core.to_bus.send(ToBus::Booted { has_data_mark, keys });
+    core.to_bus.send(ToBus::Booted { has_data_mark: is_bereft, keys });
 }
 
 pub(super) fn append_info(core: &Core, out: &mut String) {

@@ -65,7 +65,7 @@ impl Core {
 
     /// The offset up to which the log is as safe as the configuration demands.
     pub(crate) fn safe_offset(&self) -> u64 {
-        self.log.released().min(self.durability.commit.offset())
+        self.log.released().min(self.durability.committed())
     }
 
     /// The output of turns up to this one may leave.

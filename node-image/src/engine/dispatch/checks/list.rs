@@ -15,7 +15,8 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure;
 use crate::engine::dispatch::fast_path::PlainRequest;
 use crate::engine::dispatch::spec::{Command, Flags};
-use crate::engine::durability::{Verdict, dependencies};
+use crate::engine::durability::admission::{self, Verdict};
+use crate::engine::durability::dependencies;
 use crate::engine::keyspace::eviction;
 use crate::engine::persistence::{self, snapshot};
 use crate::engine::replication::receive::memory_limit;
@@ -286,31 +287,15 @@ const TRANSACTION: Check = Check {
 /// A primary in durable mode. It also notes which writes the reply could expose.
 const DURABILITY: Check = Check {
     decide: |core, request| {
-        if !core.durability.applies() || !request.is_external() {
+        if !admission::is_needed(core) || !request.is_external() {
             return Ok(());
         }
-        let Command { name, container, flags, keys, .. } = *request.command;
-        let has_other_keys =
-            ["eval", "fcall", "exec", "sort"].iter().any(|it| name.starts_with(it));
-        let uses_data = request.may_write()
-            || request.some_have.has(Flags::READONLY)
-            || has_other_keys
-            || !keys.is_empty() && !flags.has(Flags::PUBSUB)
-            || matches!(
-                (container, name),
-                ("function", "list" | "dump") | ("cluster", "countkeysinslot" | "getkeysinslot")
-            );
-        if !uses_data {
-            return Ok(());
+        let command = (request.command, request.some_have);
+        match admission::admit(core, request.id, command, request.args, &mut request.slot) {
+            Verdict::Run => Ok(()),
+            Verdict::Wait => Err(Stop::Wait),
+            Verdict::Refuse(text) => refuse_if(true, text),
         }
-        let slot = request.slot.filter(|_| !has_other_keys && name != "clusterscan");
-        let is_uncommitted = dependencies::last_write(core, slot) > core.released_turn();
-        match core.durability.admit(request.may_write() || is_uncommitted) {
-            Verdict::Run => dependencies::note_use(core, slot),
-            Verdict::Wait => return Err(Stop::Wait),
-            Verdict::Refuse(text) => return refuse_if(true, text),
-        }
-        Ok(())
     },
     is_idle: |core, _| !core.durability.is_blocked(),
     passes: Some(|core, request| {
