@@ -194,8 +194,14 @@ pub struct Parts {
 impl Core {
     /// A core with an empty store and no clients.
     pub fn with_commands(parts: Parts, commands: &'static CommandTable) -> Self {
+        let mut core = Self::unconfigured(parts, commands);
+        core.apply_config();
+        core
+    }
+
+    fn unconfigured(parts: Parts, commands: &'static CommandTable) -> Self {
         let (config, mut clients) = (parts.shared.config.load_full(), Clients::default());
-        let mut core = Core {
+        Core {
             commands,
             store: parts.store,
             log: EffectLog::new(config.size(Name::ReplBacklogSize)),
@@ -260,9 +266,7 @@ impl Core {
             next_answer: 0,
             shared: parts.shared,
             config,
-        };
-        core.apply_config();
-        core
+        }
     }
 
     /// True if this node runs the cluster protocol. See also [`Core::is_sharded`].

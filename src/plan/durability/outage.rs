@@ -11,6 +11,8 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_wire::id::NodeId;
+
 use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityMode};
 use crate::plan::arbiters::Voting;
 use crate::plan::topology::{Member, Topology, newest_set};
@@ -76,18 +78,26 @@ pub(crate) fn outages<'t, 'a>(
         idle.map(|one| one.pod.shard).chain(silent.filter_map(|node| node.shard)).collect();
     let has_majority = voting.has_majority()
         && (!voting.voters.has_primaries() || topology.owners().count() * 2 > topology.voters());
-    shards.into_iter().filter_map(|shard| outage(cluster, topology, shard, has_majority)).collect()
+    shards
+        .into_iter()
+        .filter_map(|shard| outage(cluster, (topology, voting), shard, has_majority))
+        .collect()
 }
 
 fn outage<'t, 'a>(
     cluster: &ValidatedCluster,
-    topology: &'t Topology<'a>,
+    (topology, voting): (&'t Topology<'a>, &Voting<'_>),
     shard: u16,
     has_majority: bool,
 ) -> Option<Outage<'t, 'a>> {
     let members = topology.shard_members(shard);
     let set = newest_set(&members).cloned().unwrap_or_default();
     let in_sync = members.iter().filter(|member| member.is_in(&set)).count();
+    // The voters may have been replaced while the shard could not change its witnesses.
+    let responds =
+        |id: &NodeId| topology.members.contains_key(id) || voting.arbiters.contains_key(id);
+    let witnesses = set.witnesses.iter().filter_map(|id| id.parse().ok()).filter(responds).count();
+    let has_majority = has_majority && witnesses * 2 > set.witnesses.len();
     let can_elect = in_sync > 0 && (has_majority || in_sync == set.members.len());
     let is_changing = members.iter().any(|member| member.is_loading() || member.is_leaving());
     if !is_guarded(cluster, &members) || can_elect || is_changing {

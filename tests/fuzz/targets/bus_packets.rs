@@ -60,7 +60,8 @@ fn id(n: u8) -> NodeId {
 }
 
 fn in_sync_frame(said: &Said) -> Vec<u8> {
-    let (sender, other, bit) = (id(said.sender), id(said.follows), |n: u8| said.flags >> n & 1 == 1);
+    let (sender, other) = (id(said.sender), id(said.follows));
+    let bit = |n: u8| said.flags >> n & 1 == 1;
     let slots = SlotSet::from_ranges(&[(said.slots.0 % 16384, 16383)]);
     let handoff = Handoff { target: other, shard: ShardId(other.0), slots: slots.clone() };
     let record = |more: u64| Record {

@@ -231,6 +231,15 @@ fn a_shard_without_voters_waits_although_its_primary_is_proven_dead() {
 }
 
 #[test]
+fn a_shard_whose_witnesses_are_gone_is_an_outage_although_the_voters_respond() {
+    let mut world = created(sync(3, 1));
+    world.in_sync.lost_witness = Some(holdfast_wire::id::NodeId::default());
+    world.kill("cache-0-0", true);
+    run(&mut world, 1);
+    assert_eq!(condition(&world, "Durable"), "False VotersUnreachable");
+}
+
+#[test]
 fn a_member_that_is_lost_with_the_arbiters_is_abandoned_only_on_request() {
     let mut world = created(sync(1, 1));
     world.kill("cache-0-1", true);

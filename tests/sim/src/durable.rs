@@ -140,7 +140,10 @@ fn run(world: &mut World, shape: &Shape) -> Result<(), String> {
 
 fn replicas_of(world: &World, primary: HostId) -> Vec<HostId> {
     let id = world.hosts[primary].id;
-    let follows = |host: &HostId| matches!(world.hosts[*host].role, RoleChange::ReplicaOf { id: of, .. } if of == id);
+    let follows = |host: &HostId| {
+        let role = &world.hosts[*host].role;
+        matches!(role, RoleChange::ReplicaOf { id: of, .. } if *of == id)
+    };
     data_hosts(world).into_iter().filter(follows).collect()
 }
 

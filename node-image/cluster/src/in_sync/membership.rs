@@ -7,7 +7,7 @@
 //!
 //! A member is a node together with the ID of its copy. A node that restarts without its data
 //! discards that ID. One that needs a full sync first leaves the set, and then discards it. So a
-//! member never takes a snapshot from an outdated primary, and no record matches an incomplete copy.
+//! member never takes a snapshot from an outdated primary, and no record matches a partial copy.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! REPLCONF ACK is sent once a second and on GETACK, which the primary sends for waiting clients.
 //! It is sent again once the AOF is durable up to the requested offset. Otherwise WAITAOF would
-//! wait up to a second longer. In durable mode it follows every fsync, and names the replica's copy.
+//! wait up to a second longer. In durable mode it follows every fsync, with the copy's ID.
 
 use holdfast_wire::resp::request::encode;
 

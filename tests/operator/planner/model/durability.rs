@@ -20,6 +20,8 @@ pub(crate) struct InSync {
     /// `holdfast-min-copies` of each node that is configured `sync`.
     configured: BTreeMap<NodeId, u32>,
     linked_ticks: BTreeMap<NodeId, u8>,
+    /// The only witness of every set. Without one, the witnesses always respond.
+    pub(crate) lost_witness: Option<NodeId>,
     pub(crate) accepted_losses: usize,
 }
 
@@ -63,6 +65,7 @@ impl World {
             version: (0, version),
             is_member: members.contains(&id),
             copies: members.iter().filter(|one| serves && self.keeps_up(**one, id)).count() as u32,
+            witnesses: vec![self.in_sync.lost_witness.unwrap_or(id).to_string()],
             members: members.iter().map(NodeId::to_string).collect(),
         })
     }
