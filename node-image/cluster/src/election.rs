@@ -371,6 +371,10 @@ impl Node {
         self.log(LogLevel::Notice, format!("Failover election won: epoch {epoch}."));
         self.close_gate();
         self.config_epoch = self.config_epoch.max(epoch);
+        if self.record().is_some() && self.own_config_epoch() >= self.config_epoch {
+            // The primary took a new epoch after the votes, but the record names this node.
+            self.take_highest_epoch();
+        }
         self.replace_primary(true);
     }
 

@@ -134,7 +134,7 @@ impl Node {
         self.changed();
     }
 
-    pub(super) fn take_highest_epoch(&mut self) {
+    pub(crate) fn take_highest_epoch(&mut self) {
         self.close_gate();
         self.current_epoch = self.highest_epoch() + 1;
         self.config_epoch = self.current_epoch;
