@@ -104,7 +104,7 @@ pub(crate) struct Leases {
     /// other voters.
     pub(crate) entering: bool,
     /// The primary that it replaced.
-    predecessor: Option<NodeId>,
+    pub(crate) predecessor: Option<NodeId>,
     /// As a primary that released its lease: until when it may acknowledge earlier writes.
     parting: Millis,
     /// As a voter: until when each primary may hold a grant from this node.
@@ -122,8 +122,8 @@ pub(crate) struct Leases {
 
 impl Leases {
     /// The state at startup. nodes.conf records whether the first lease was still pending.
-    pub(crate) fn of(entering: bool) -> Self {
-        Self { entering, ..Self::default() }
+    pub(crate) fn of(entering: bool, predecessor: Option<NodeId>) -> Self {
+        Self { entering, predecessor, ..Self::default() }
     }
 }
 

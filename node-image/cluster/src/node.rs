@@ -172,7 +172,7 @@ impl Node {
             reigns: Terms::of(saved.has_foreign_data),
             lame: false,
             health: Health::default(),
-            leases: Leases::of(saved.entering),
+            leases: Leases::of(saved.entering, saved.predecessor),
             electorate: Electorate::of(saved.voters),
             in_sync: saved.in_sync,
             election: Election::default(),

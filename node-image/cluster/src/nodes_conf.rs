@@ -62,6 +62,8 @@ pub(crate) struct Saved {
     pub(crate) in_sync: InSync,
     /// It replaced its primary and had no lease since.
     pub(crate) entering: bool,
+    /// That primary, which can still pass on its vote.
+    pub(crate) predecessor: Option<NodeId>,
     /// It was moved to another shard and has no copy of that shard's data yet.
     pub(crate) has_foreign_data: bool,
     /// The cluster that the node belongs to. `None` in a file written by Redis or Valkey.
@@ -114,6 +116,9 @@ pub(crate) fn print(node: &Node) -> String {
     let voted = if node.config.is(Mutant::ForgetsItsVote) { 0 } else { node.last_vote_epoch };
     text += &format!("vars currentEpoch {} lastVoteEpoch {voted}", node.current_epoch);
     text += if node.leases.entering { " leaseEntry 1" } else { "" };
+    if let Some(id) = node.leases.predecessor.filter(|_| node.leases.entering) {
+        text += &format!(" predecessor {id}");
+    }
     text += if node.reigns.has_foreign_data { " foreignData 1" } else { "" };
     text += &node.transit.words();
     if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
@@ -206,6 +211,10 @@ fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str>
         }
         if *name == "clusterId" {
             saved.cluster = Some(value.parse().map_err(|_| "invalid cluster id")?);
+            continue;
+        }
+        if *name == "predecessor" {
+            saved.predecessor = Some(value.parse().map_err(|_| "invalid predecessor")?);
             continue;
         }
         if *name == "voters" {
