@@ -10,9 +10,10 @@
 //!
 //! A TLS session differs in two ways. It may hold records that the kernel has not accepted yet:
 //! [`Socket::push`] retries them, and must be called when the socket becomes writable. And a short
-//! read does not mean that the socket is empty ([`Socket::is_drained_by`]). Pending records are
+//! read may not mean that the socket is empty ([`Socket::is_drained_by`]). Pending records are
 //! bounded, because no more data is accepted while any remain.
 
+use std::cell::RefCell;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
@@ -26,6 +27,14 @@ use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerCon
 
 /// Maximum bytes that a TLS session accepts per write.
 const WRITE_BYTES_MAX: usize = 64 * 1024;
+/// Bounds on the bytes of TLS records per read.
+const READ_BYTES_MIN: usize = 4 * 1024;
+const READ_BYTES_MAX: usize = 64 * 1024;
+
+thread_local! {
+    /// Records on their way from the kernel into a session.
+    static RECORDS: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BYTES_MAX].into());
+}
 
 /// A connection. See the module documentation.
 #[derive(Debug)]
@@ -45,6 +54,11 @@ pub struct Secured {
     session: Connection,
     /// The peer's certificate has already been taken.
     certificate_taken: bool,
+    /// Records that were read when the caller had no room for their contents.
+    unread: Vec<u8>,
+    /// The last read emptied the kernel's buffer.
+    is_drained: bool,
+    has_ended: bool,
 }
 
 impl Socket {
@@ -68,7 +82,14 @@ impl Socket {
         // The writer bounds the pending data. A limit here would make a short write look like a
         // full socket buffer, and no writable event would follow.
         session.set_buffer_limit(None);
-        Self::Secured(Box::new(Secured { socket, session, certificate_taken: false }))
+        Self::Secured(Box::new(Secured {
+            socket,
+            session,
+            certificate_taken: false,
+            unread: Vec::new(),
+            is_drained: false,
+            has_ended: false,
+        }))
     }
 
     /// The underlying TCP socket, if any.
@@ -90,7 +111,7 @@ impl Socket {
 
     /// True when a read of `count` bytes into room for `room` shows that the kernel has no more.
     pub fn is_drained_by(&self, count: usize, room: usize) -> bool {
-        !matches!(self, Self::Secured(_)) && count < room
+        count < room && !matches!(self, Self::Secured(secured) if !secured.is_drained)
     }
 
     /// True while TLS records are pending that the kernel has not accepted.
@@ -172,36 +193,71 @@ impl Secured {
         Ok(())
     }
 
+    /// Reads as much as a plain socket would in one call. rustls itself would ask for 4 KB.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            match self.session.reader().read(buffer) {
-                Ok(count) => return Ok(count),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // The peer closed without `close_notify`. RESP and the bus have their own framing,
-                // which detects truncation as it does without TLS.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
-                Err(error) => return Err(error),
-            }
-            if self.session.read_tls(&mut self.socket)? == 0 {
-                return Ok(0);
-            }
-            if let Err(error) = self.session.process_new_packets() {
-                // Try to send the alert with the reason.
-                let _ = self.push();
-                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
-            }
-            // Send handshake replies, and data that waited for the handshake.
-            self.push()?;
+        let unread = std::mem::take(&mut self.unread);
+        let mut filled = self.decrypt(&unread, buffer)?;
+        while filled == 0 && !self.has_ended && !buffer.is_empty() {
+            filled = RECORDS.with_borrow_mut(|records| {
+                let records = &mut records[..buffer.len().clamp(READ_BYTES_MIN, READ_BYTES_MAX)];
+                let count = self.socket.read(records)?;
+                // The peer may close without `close_notify`. RESP and the bus have their own
+                // framing, which detects truncation as it does without TLS.
+                self.has_ended = count == 0;
+                let filled = self.decrypt(&records[..count], buffer)?;
+                self.is_drained = count < records.len() && !self.has_ended;
+                io::Result::Ok(filled)
+            })?;
         }
+        Ok(filled)
     }
 
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    /// Fills `buffer` with pending plaintext and then from `records`, and keeps the rest of them.
+    fn decrypt(&mut self, mut records: &[u8], buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        self.is_drained = false;
+        while filled < buffer.len() {
+            match self.session.reader().read(&mut buffer[filled..]) {
+                Ok(0) => {
+                    self.has_ended = true;
+                    break;
+                }
+                Ok(count) => filled += count,
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                Err(_) if records.is_empty() => break,
+                Err(_) => {
+                    self.session.read_tls(&mut records)?;
+                    let processed = self.session.process_new_packets();
+                    // Handshake replies, data that waited for the handshake, or an alert.
+                    let pushed = self.push();
+                    processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+                    pushed?;
+                }
+            }
+        }
+        self.unread = records.to_vec();
+        Ok(filled)
+    }
+
+    /// Encrypts the leading slices together, so that they share records and one system call.
+    fn write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         self.push()?;
         if self.session.wants_write() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let part = bytes.get(..bytes.len().min(WRITE_BYTES_MAX)).unwrap_or_default();
-        let count = self.session.writer().write(part)?;
+        let mut room = WRITE_BYTES_MAX;
+        let mut fit = |length: usize| {
+            let taken = length.min(room);
+            room -= taken;
+            taken
+        };
+        let count = if let [only] = slices {
+            self.session.writer().write(&only[..fit(only.len())])?
+        } else {
+            let parts: Vec<_> =
+                slices.iter().map(|one| IoSlice::new(&one[..fit(one.len())])).collect();
+            self.session.writer().write_vectored(&parts)?
+        };
         self.push()?;
         Ok(count)
     }
@@ -222,7 +278,7 @@ impl Write for Socket {
         match self {
             Self::Plain(socket) => socket.write(bytes),
             Self::Local(socket) => socket.write(bytes),
-            Self::Secured(secured) => secured.write(bytes),
+            Self::Secured(secured) => secured.write(&[IoSlice::new(bytes)]),
         }
     }
 
@@ -230,10 +286,7 @@ impl Write for Socket {
         match self {
             Self::Plain(socket) => socket.write_vectored(slices),
             Self::Local(socket) => socket.write_vectored(slices),
-            Self::Secured(secured) => match slices.iter().find(|slice| !slice.is_empty()) {
-                Some(first) => secured.write(first),
-                None => Ok(0),
-            },
+            Self::Secured(secured) => secured.write(slices),
         }
     }
 

@@ -225,3 +225,37 @@ fn a_missing_authority_is_told_by_the_directives_name() {
     let error = place.contexts(&[("tls-ca-cert-file", "")]).unwrap_err();
     assert!(error.to_string().contains("tls-ca-cert-file"), "{error}");
 }
+
+#[test]
+fn a_socket_reports_that_it_is_drained_only_after_its_last_byte() {
+    use std::io::{IoSlice, Read, Write};
+    let contexts = Place::new("node").contexts(&[]).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let [near, far] = [near, listener.accept().unwrap().0].map(|socket| {
+        socket.set_nonblocking(true).and_then(|()| socket.set_nodelay(true)).unwrap();
+        mio::net::TcpStream::from_std(socket)
+    });
+    let name = ServerName::try_from("node").unwrap();
+    let mut writer = Socket::opened(near, Arc::clone(&contexts.client), name).unwrap();
+    let mut reader = Socket::accepted(far, Arc::clone(&contexts.bus)).unwrap();
+    while writer.is_opening() || reader.is_opening() {
+        writer.push().unwrap();
+        assert!(reader.read(&mut [0]).is_err() && writer.read(&mut [0]).is_err());
+    }
+    let sent: Vec<u8> = (0..20_000_u32).map(|at| (at % 251) as u8).collect();
+    for room in [7, 4096, 16_384, 16_385, 20_000, 65_536] {
+        let slices: Vec<_> = sent.chunks(9000).map(IoSlice::new).collect();
+        assert_eq!(writer.write_vectored(&slices).unwrap(), sent.len());
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        let (mut buffer, mut received) = (vec![0; room], Vec::new());
+        while let Ok(count) = reader.read(&mut buffer) {
+            received.extend_from_slice(&buffer[..count]);
+            if reader.is_drained_by(count, room) {
+                break;
+            }
+            assert!(room <= sent.len(), "one read is enough");
+        }
+        assert!(received == sent, "{} bytes with room for {room}", received.len());
+    }
+}
