@@ -47,6 +47,9 @@ fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
             if stars > STARS_MAX {
                 return false;
             }
+            if rest.is_empty() {
+                return true;
+            }
             retry = Some((rest, text));
             continue;
         }

@@ -6,9 +6,9 @@
 //!   anything else                  ──> all checks ──────────> run; the fast path is re-evaluated
 //! ```
 //! Most inputs of admission (users, pauses, roles, disk errors, transactions) cannot change while
-//! only plain commands of one client run. They are evaluated once per pipeline. Routing, memory and
-//! backpressure are checked for each request. Both sets come from `checks/list.rs`. A request that
-//! fails here takes the slow path, which produces its error or redirect.
+//! only plain commands of one client run. They are evaluated once per pipeline. ACLs, routing,
+//! memory and backpressure are checked for each request. Both sets come from `checks/list.rs`. A
+//! request that fails here takes the slow path, which produces its error or redirect.
 
 use std::time::Instant;
 
@@ -30,6 +30,8 @@ pub(super) struct FastPath {
     db: usize,
     /// This node's index in the slot table.
     own: Option<u16>,
+    /// The client, if its user lacks some permission.
+    restricted: Option<ClientId>,
     /// Nobody reads the effect log.
     unread: bool,
     /// When the last command finished, or the fast path was opened.
@@ -64,6 +66,7 @@ impl FastPath {
             state: State::Unknown,
             db: 0,
             own: None,
+            restricted: None,
             unread: false,
             clock: None,
             last: None,
@@ -92,6 +95,7 @@ impl FastPath {
             if checks::are_idle(core, client) && needs_no_extras(core, client) {
                 self.state = State::Open;
                 self.db = client.db;
+                self.restricted = (!client.user.is_unrestricted()).then_some(id);
                 self.own = if core.is_cluster() { core.routing.own_number() } else { None };
                 self.unread = !is_log_read(core);
                 self.clock = Some(Instant::now());
@@ -120,8 +124,8 @@ impl FastPath {
             self.tell_last(core, id);
             return Passed::No;
         }
-        let mut request =
-            PlainRequest { command, args, db: self.db, own: self.own, slot: None, reply };
+        let Self { db, own, restricted, .. } = *self;
+        let mut request = PlainRequest { command, args, db, own, restricted, slot: None, reply };
         if !checks::pass_plain(core, &mut request) {
             self.tell_last(core, id);
             return Passed::No;
@@ -182,6 +186,8 @@ pub(super) struct PlainRequest<'a> {
     pub(super) db: usize,
     /// This node's index in the slot table.
     pub(super) own: Option<u16>,
+    /// The client, if its user lacks some permission.
+    pub(super) restricted: Option<ClientId>,
     /// The slot of its keys, set by [`PlainRequest::find_slot`].
     pub(super) slot: Option<Slot>,
     pub(super) reply: &'a mut ReplyBuf,

@@ -147,8 +147,13 @@ const ACL: Check = Check {
             Stop::Refuse(acl::refusal_for(core, request.id, denied, request.command, "NOPERM"))
         })
     },
-    is_idle: |_, client| client.user.is_unrestricted(),
-    passes: None,
+    is_idle: |_, _| true,
+    passes: Some(|core, request| {
+        let allows = |client: &Client| {
+            client.user.check_in(request.db, request.command, request.args).is_ok()
+        };
+        request.restricted.is_none_or(|id| core.clients.get(id).is_some_and(allows))
+    }),
 };
 
 const BUSY_SCRIPT: Check = Check {

@@ -18,6 +18,9 @@ const SET: &[&[u8]] = &[b"SET", b"k", b"v"];
 const CASES: &[Case] = &[
     ("not authenticated", require_password, SET),
     ("denied by ACL", |core, id| say(core, id, &["ACL", "SETUSER", "default", "-set"]), SET),
+    ("key denied by ACL", |core, id| allow_keys(core, id, "~a*"), SET),
+    ("read-only key", |core, id| allow_keys(core, id, "%R~k*"), SET),
+    ("second key denied", |core, id| allow_keys(core, id, "~k*"), &[b"MGET", b"k", b"a"]),
     ("loading", |core, _| core.shared.stats.loading.set(1), SET),
     ("out of memory", fill_memory, SET),
     ("too few replicas", |core, _| set(core, "min-replicas-to-write", "1"), SET),
@@ -35,6 +38,10 @@ const CASES: &[Case] = &[
 fn require_password(core: &mut Core, id: ClientId) {
     set(core, "requirepass", "secret");
     core.clients.get_mut(id).unwrap().authenticated = false;
+}
+
+fn allow_keys(core: &mut Core, id: ClientId, rule: &str) {
+    say(core, id, &["ACL", "SETUSER", "default", "resetkeys", rule]);
 }
 
 fn fill_memory(core: &mut Core, _: ClientId) {
@@ -77,6 +84,8 @@ fn an_ordinary_set_takes_the_fast_path() {
     let (id, _peer) = connect(&mut core);
     assert!(fast_path(&mut core, id, SET) == Passed::Yes);
     assert!(core.store.contains(0, b"k", core.now_ms));
+    allow_keys(&mut core, id, "~k*");
+    assert!(fast_path(&mut core, id, SET) == Passed::Yes);
 }
 
 #[test]
@@ -96,7 +105,15 @@ fn a_check_that_stops_a_request_also_keeps_it_off_the_fast_path() {
             let mut request = request(&core, id, command, command.flags, args, false).unwrap();
             if (check.decide)(&mut core, &mut request).is_err() {
                 let reply = &mut ReplyBuf::default();
-                let mut plain = PlainRequest { command, args, db: 0, own: None, slot: None, reply };
+                let mut plain = PlainRequest {
+                    command,
+                    args,
+                    db: 0,
+                    own: None,
+                    restricted: Some(id),
+                    slot: None,
+                    reply,
+                };
                 let skips = (check.is_idle)(&core, core.clients.get(id).unwrap())
                     && check.passes.is_none_or(|passes| passes(&mut core, &mut plain));
                 assert!(!skips, "{name}: the fast path skips check {position}");
