@@ -353,17 +353,21 @@ impl EffectLog {
 
     /// Copies a part of the log to the end of `out`; false when it is no longer (or not yet) here.
     pub fn copy(&self, range: Range<u64>, out: &mut Vec<u8>) -> bool {
-        if range.start < self.start() || range.end > self.end || range.start > range.end {
-            return false;
-        }
-        let from = (range.start - self.start()) as usize;
-        let to = (range.end - self.start()) as usize;
+        let Some([older, newer]) = self.slices(range) else { return false };
+        out.reserve(older.len() + newer.len());
+        out.extend_from_slice(older);
+        out.extend_from_slice(newer);
+        true
+    }
+
+    /// A part of the log in place. It has two halves where the ring wraps around.
+    pub(crate) fn slices(&self, range: Range<u64>) -> Option<[&[u8]; 2]> {
+        let from = range.start.checked_sub(self.start())? as usize;
+        let to = range.end.checked_sub(self.start()).filter(|to| *to >= from as u64)? as usize;
         let (older, newer) = self.ring.as_slices();
         let split = older.len();
-        out.extend_from_slice(older.get(from.min(split)..to.min(split)).unwrap_or_default());
-        let (from, to) = (from.saturating_sub(split), to.saturating_sub(split));
-        out.extend_from_slice(newer.get(from..to).unwrap_or_default());
-        true
+        let behind = from.saturating_sub(split)..to.saturating_sub(split);
+        Some([older.get(from.min(split)..to.min(split))?, newer.get(behind)?])
     }
 
     /// Closes the turn once readers have seen it. Only the event loop calls this.

@@ -5,10 +5,15 @@
 //! omitted and their length is recorded. A batch never ends inside a replicated transaction: its
 //! commands wait here for the EXEC. The disk thread writes the batch header.
 
+use std::borrow::Cow;
+
 use holdfast_store::aof::batch::{StreamNames, write_gap, write_own};
 use holdfast_store::aof::{Step, read_command, write_command};
 
 use crate::base::effect_log::{EffectLog, EntryKind, Mark as Entry};
+
+/// Room for a gap and a SELECT.
+const ANNOTATION_BYTES: usize = 64;
 
 /// A part of the effect log to append to the file.
 #[derive(Debug)]
@@ -53,14 +58,20 @@ impl BatchWriter {
         if entry.range.end <= self.at {
             return;
         }
-        let mut raw = Vec::new();
-        log.copy(entry.range.clone(), &mut raw);
+        let raw = match log.slices(entry.range.clone()).unwrap_or_default() {
+            [whole, []] | [[], whole] => Cow::Borrowed(whole),
+            halves => Cow::Owned(halves.concat()),
+        };
         let is = |name: &[u8]| {
             raw.get(4..4 + name.len()).is_some_and(|text| text.eq_ignore_ascii_case(name))
         };
         let selects = is(b"$6\r\nSELECT");
         if entry.kind == EntryKind::Filler && !selects {
             return;
+        }
+        if self.bytes.is_empty() {
+            // The rest of the turn follows. Growing in steps would copy it again at each doubling.
+            self.bytes.reserve((log.end() - entry.range.start) as usize + ANNOTATION_BYTES);
         }
         if entry.range.start > self.at {
             write_gap(&mut self.bytes, entry.range.start - self.at);

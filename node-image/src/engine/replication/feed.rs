@@ -384,7 +384,6 @@ pub fn on_turn(core: &mut Core) {
 /// Sends the turn's writes to the online replicas.
 fn stream(core: &mut Core) {
     let end = stream_end(core);
-    let mut last: Option<(u64, Vec<u8>)> = None;
     // What a slow replica has no room for stays in the AOF.
     let has_room = |replica: &&Replica| {
         let unread = core.clients.get(replica.client).map_or(0, |client| client.output.len());
@@ -400,28 +399,22 @@ fn stream(core: &mut Core) {
         .map(|replica| (replica.client, replica.given))
         .collect();
     for (client, given) in behind {
-        let bytes = match last.take().filter(|(from, _)| *from == given) {
-            Some((_, bytes)) => bytes,
-            None => {
-                let mut bytes = Vec::new();
-                if !core.log.copy(given..end, &mut bytes) {
-                    if !from_file::begin(core, client, given, true) {
-                        // Its offset is no longer available. It will reconnect and resync.
-                        core.close(client);
-                    }
-                    continue;
-                }
-                bytes
+        let Some(halves) = core.log.slices(given..end) else {
+            if !from_file::begin(core, client, given, true) {
+                // Its offset is no longer available. It will reconnect and resync.
+                core.close(client);
             }
+            continue;
         };
         if let Some(connection) = core.clients.get_mut(client) {
-            connection.output.push(&bytes, 0);
+            for bytes in halves {
+                connection.output.push(bytes, 0);
+            }
             core.want_flush(client);
         }
         if let Some(replica) = core.replication.feed.get_mut(client) {
             replica.given = end;
         }
-        last = Some((given, bytes));
     }
 }
 
