@@ -69,8 +69,9 @@ impl Catalog {
         claims.sort_by_key(|(_, mark, _)| mark.time_ms);
         let (mut missing, mut pieces) = (SlotSet::full(), Vec::new());
         for (chain, mark, until_ms) in owners.into_iter().chain(claims) {
-            if let Some(base) = chain.base_for(until_ms).filter(|_| mark.slots.intersects(&missing))
-            {
+            if chain.covers(until_ms) && mark.slots.intersects(&missing) {
+                // If this chain is damaged, the next one would give the slots as of another time.
+                let base = chain.base_for(until_ms)?;
                 let slots = mark.slots.intersection(&missing);
                 missing = missing.difference(&slots);
                 pieces.push(Piece { slots, base, replay: Some((chain, until_ms)) });
@@ -86,6 +87,7 @@ impl Catalog {
             events.extend(chain.changes.iter().map(|mark| mark.time_ms));
             events.extend(chain.usable_bases().next().map(|base| base.mark.time_ms));
             events.extend(chain.unmarked.iter().flat_map(|(from, to)| [*from, *to]));
+            events.extend(chain.bases.first().map(|base| base.mark.time_ms));
             events.push(chain.last_ms());
         }
         // Whether there is a plan changes only in the second of an event or in the next.

@@ -102,11 +102,16 @@ impl Chain {
         self.bases.iter().filter(|base| !self.unusable.contains(&base.id))
     }
 
-    /// The base from which the state at this time can be reached.
-    pub(super) fn base_for(&self, at_ms: i64) -> Option<&Snapshot> {
+    /// True if the state at this time was archived, even if the store has lost a part since.
+    pub(super) fn covers(&self, at_ms: i64) -> bool {
         let is_unmarked = self.unmarked.iter().any(|(from, to)| *from < at_ms && at_ms <= *to);
-        let is_known = at_ms <= self.last_ms() && !is_unmarked;
-        self.usable_bases().rfind(|base| is_known && base.mark.time_ms < at_ms)
+        let has_base = self.bases.iter().any(|base| base.mark.time_ms < at_ms);
+        at_ms <= self.last_ms() && !is_unmarked && has_base
+    }
+
+    /// The base from which the state at a covered time can be reached.
+    pub(super) fn base_for(&self, at_ms: i64) -> Option<&Snapshot> {
+        self.usable_bases().rfind(|base| base.mark.time_ms < at_ms)
     }
 
     /// The changes before this time, and the others.
