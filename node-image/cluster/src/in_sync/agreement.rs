@@ -91,9 +91,14 @@ impl Agreement {
         self.registers.iter().map(|(shard, stored)| (*shard, &stored.register.record))
     }
 
+    /// The shard's next record, if this node has accepted one that is not yet known to be agreed.
+    pub(super) fn proposed(&self, shard: ShardId) -> Option<&Record> {
+        self.register(shard)?.accepted.as_ref().map(|(_, record)| record)
+    }
+
     /// True if no proposal for the shard's next record is known.
     pub(super) fn is_idle(&self, shard: ShardId) -> bool {
-        self.register(shard).is_none_or(|register| register.accepted.is_none())
+        self.proposed(shard).is_none()
     }
 }
 

@@ -217,6 +217,9 @@ impl Node {
             && self.leases.usable.allows(self.now);
         let Some(record) = self.record().filter(|_| serves) else { return 0 };
         let keeps_up = |member: &Member| self.progress(*member) == Progress::Complete;
-        1 + self.aware_replicas(record).filter(keeps_up).count()
+        // A member that is being dropped may never be elected, even if it has caught up since.
+        let next = self.in_sync.agreement.proposed(self.shard).unwrap_or(record);
+        let stays = |one: &Member| next.members.contains(one) && !self.is_outside_set(one.node);
+        1 + self.aware_replicas(record).filter(keeps_up).filter(stays).count()
     }
 }
