@@ -363,7 +363,9 @@ pub(super) fn what_keeps_from_moving(
         return Some((WaitingFor::Sync, message.to_owned()));
     }
     let is_followed = context.topology.replicas_of(to.id).any(|replica| replica.is_synced());
-    (context.cluster.replicas_per_shard > 0 && !is_followed).then(|| {
+    // A second primary in the target's shard can become its replica only after this migration.
+    let needs_replica = context.cluster.replicas_per_shard > 0 && from.pod.shard != to.pod.shard;
+    (needs_replica && !is_followed).then(|| {
         (WaitingFor::Sync, "the migration waits until the target has a replica in sync".to_owned())
     })
 }

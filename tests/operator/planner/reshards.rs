@@ -2,7 +2,7 @@
 //! key.
 
 use holdfast::facts::IrregularSlots;
-use holdfast_wire::slot::SLOTS;
+use holdfast_wire::slot::{SLOTS, Slot};
 use serde_json::json;
 
 use crate::is_all_asked_for;
@@ -88,6 +88,25 @@ fn a_reshard_may_stop_after_any_command() {
     for command in RESHARD {
         world.by_hand(command).unwrap();
         assert_repaired(world.clone(), command);
+    }
+}
+
+/// The target of a migration died with an unannounced claim, and returned after its failover.
+#[test]
+fn a_replaced_primary_that_kept_an_imported_slot_becomes_a_replica() {
+    for (from, slot) in [("cache-0-0", Slot(7)), ("cache-2-0", Slot(16000))] {
+        for policy in ["Slots", "Manual", "Memory"] {
+            let mut world = filled();
+            world.spec["rebalance"] = json!({"policy": policy});
+            let [source, second] = [from, "cache-0-1"].map(|pod| world.pods[pod].node.unwrap());
+            let node = world.nodes.get_mut(&source).unwrap();
+            node.slots.remove(slot);
+            node.keyed.remove(slot);
+            let node = world.nodes.get_mut(&second).unwrap();
+            node.slots.insert(slot);
+            (node.primary, node.keyed, node.config_epoch) = (None, node.slots.clone(), 100);
+            assert_repaired(world, &format!("a slot of {from} under {policy}"));
+        }
     }
 }
 
