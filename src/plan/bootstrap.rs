@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
+use super::durability::ENDS_GUARANTEE;
 use super::step::Step;
 use super::topology::Member;
 use super::waiting::WaitingFor;
@@ -59,6 +60,9 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
             ),
         );
         return;
+    }
+    if !is_birth && !context.cluster.durability.reported.since.is_empty() {
+        return plan.wait(WaitingFor::Durability, &context.cluster.name, ENDS_GUARANTEE.to_owned());
     }
     let leaders = choose_leaders(context);
     for (shard, leader) in &leaders {

@@ -16,6 +16,7 @@ use std::borrow::Cow;
 use holdfast_wire::id::NodeId;
 
 use super::arbiters::Voting;
+use super::storage::claims::has_data_on_disk;
 use super::tls::directive;
 use super::topology::{Member, Topology, newest_set};
 use super::{Context, Waiting, WaitingFor};
@@ -25,6 +26,10 @@ use crate::validate::DurabilityStage::{self, Disabling, Off, On};
 use crate::validate::ValidatedCluster;
 
 type Wait = (WaitingFor, String);
+
+/// The wait that clears `since`. It precedes the loss, in case the operator dies in between.
+pub(crate) const ENDS_GUARANTEE: &str =
+    "clearing status.durability.since before the lost slots are reassigned";
 
 /// The spec to apply now, and what a change of `spec.durability` waits for.
 pub(crate) fn for_nodes<'a>(
@@ -186,10 +191,30 @@ pub(super) fn is_indispensable(topology: &Topology<'_>, id: NodeId, shard: Optio
         && members.iter().all(|member| member.copies().unwrap_or(0) == 0)
 }
 
+/// Whether the shard has a durable primary whose own volume may not keep every write.
+pub(super) fn needs_other_volumes(context: &Context<'_>, shard: u16) -> bool {
+    context.topology.owners().filter(|owner| owner.pod.shard == shard).any(|owner| {
+        owner.copies().is_some_and(|copies| copies == 0 || !has_data_on_disk(context, owner))
+    })
+}
+
+/// Whether a shard without known slots may have taken some, and failed before announcing them.
+pub(super) fn may_have_unannounced_slots(context: &Context<'_>, shard: u16) -> bool {
+    let topology = &context.topology;
+    context.cluster.durability.stage != Off
+        && topology.heard.values().any(|node| node.shard == Some(shard))
+        && topology.shard_members(shard).iter().all(|member| member.copies().unwrap_or(0) == 0)
+}
+
 /// Why removing replicas of this primary could lose or fail writes.
 pub(super) fn what_keeps_replicas(context: &Context<'_>, primary: &Member<'_>) -> Option<Wait> {
     if primary.copies()? == 0 && !primary.slots.is_empty() {
         let message = "waiting for an in-sync copy to serve before removing replicas";
+        return Some((WaitingFor::InSyncCopy, message.to_owned()));
+    }
+    if needs_other_volumes(context, primary.pod.shard) {
+        let message = "the primary's claim is being deleted or its disk fails, so the replicas \
+                       stay. Restore spec.replicasPerShard and replace that volume first";
         return Some((WaitingFor::InSyncCopy, message.to_owned()));
     }
     let desired = context.cluster.durability.min_copies.unwrap_or(1);

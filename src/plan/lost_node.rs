@@ -12,6 +12,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 
+use super::durability::may_have_unannounced_slots;
 use super::step::Step;
 use super::storage::claims::has_data_on_disk;
 use super::topology::Leader;
@@ -126,7 +127,7 @@ fn is_redundant(context: &Context<'_>, pod: &PodFact) -> bool {
             leader.is_serving_primary() && leader.is_durable() && !leader.pod.deleting
         }
         // The shard has no slots yet, or none any more.
-        _ => topology.is_covered(),
+        _ => topology.is_covered() && !may_have_unannounced_slots(context, pod.shard),
     };
     is_served && !may_own_slots && topology.unowned.is_empty()
 }

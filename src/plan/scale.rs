@@ -135,6 +135,7 @@ fn is_left_over(context: &Context<'_>, volume: &VolumeFact) -> bool {
         && set_is_gone
         && pod_is_gone
         && !is_claimed
+        && !super::durability::needs_other_volumes(context, volume.shard)
         && context.observed.carried.formed
         && context.is_covered_by_desired_shards()
 }

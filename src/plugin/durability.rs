@@ -36,7 +36,7 @@ impl AcceptLoss {
             let listed = status.shard_status.get(usize::from(*shard));
             !cluster.annotations().contains_key(ANNOTATION_ACCEPT_LOSS)
                 && outage_in(&status.durability).is_none()
-                && listed.is_none_or(|shard| !shard.primary.is_empty())
+                && listed.is_none_or(|one| !one.primary.is_empty() && one.in_sync_copies != Some(0))
         })
         .await
     }

@@ -10,6 +10,7 @@ use super::date;
 use crate::api::{DurabilityMode, DurabilityStatus, OutageStatus};
 use crate::plan::Step;
 use crate::plan::arbiters::Voting;
+use crate::plan::durability::ENDS_GUARANTEE;
 use crate::plan::durability::outage::{Outage, outages};
 use crate::plan::topology::{Member, Topology};
 use crate::resources::shard_name;
@@ -76,7 +77,10 @@ impl<'f, 'a> Facts<'f, 'a> {
             return status;
         }
         let reassigns = |step: &Step| matches!(step, Step::AddSlots { lost: true, .. });
-        if !settings.is_loss_accepted() && !self.plan.steps.iter().any(reassigns) {
+        let ends = settings.is_loss_accepted()
+            || self.plan.steps.iter().any(reassigns)
+            || self.plan.waiting_on.iter().any(|waiting| waiting.message == ENDS_GUARANTEE);
+        if !ends {
             let begins = reported.since.is_empty() && self.is_guarantee_observed();
             status.since = if begins { date(at_ms) } else { reported.since.clone() };
         }
@@ -94,7 +98,8 @@ impl<'f, 'a> Facts<'f, 'a> {
             let shard = shard_name(&self.cluster.name, outage.shard);
             return (false, reason, format!("{shard}: {}", outage.message(self.cluster)));
         }
-        if self.durability_status().since.is_empty() {
+        let status = self.durability_status();
+        if status.since.is_empty() {
             let is_ending = settings.min_copies.is_none();
             let why = settings.pending.as_deref().unwrap_or("waiting until all nodes agree");
             return no(if is_ending { "Disabling" } else { "Enabling" }, why);
@@ -104,6 +109,10 @@ impl<'f, 'a> Facts<'f, 'a> {
         }
         if !self.topology.is_covered() {
             return no("NoPrimary", "a shard waits for an in-sync copy to start or to be elected");
+        }
+        if status.min_copies < settings.min_copies {
+            let why = settings.pending.as_deref().unwrap_or("waiting until all nodes agree");
+            return no("Enabling", &format!("minCopies is not in force yet; {why}"));
         }
         match self.cluster.min_copies_warning() {
             Some(warning) => (true, "NoSpareCopy", warning),

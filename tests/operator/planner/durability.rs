@@ -23,7 +23,14 @@ fn reconcile(world: &mut World) -> (Plan, Vec<String>) {
         assert!(report.status.shard_status.iter().all(|shard| shard.in_sync_copies == copies));
         assert_ne!(report.status.durability.since, "");
     }
+    if plan.steps.iter().any(|step| matches!(step, Step::AddSlots { lost: true, .. })) {
+        assert_eq!(since(world), "");
+    }
     world.agent.status = report.status;
+    if condition(world, "Durable").starts_with("True") {
+        let desired = if cluster.replicas_per_shard > 1 { 2 } else { 1 };
+        assert!(world.agent.status.durability.min_copies >= Some(desired));
+    }
     world.tick();
     assert_eq!(world.violations, [""; 0]);
     (plan, report.events.into_iter().filter(|one| one.warning).map(|one| one.reason).collect())
@@ -298,4 +305,18 @@ fn without_any_copy_the_data_loss_policy_applies() {
     world.spec["dataLossPolicy"] = json!("ReassignEmpty");
     run(&mut world, 40);
     assert!(world.agent.status.phase == "Ready" && since(&world) > began);
+}
+
+#[test]
+fn the_last_replica_stays_while_the_claim_of_its_primary_is_being_deleted() {
+    let mut world = created(sync(3, 1));
+    assert_eq!(roles(&mut world)[0], "cache-0-0");
+    world.spec["replicasPerShard"] = json!(0);
+    let mut observed = world.observe();
+    for is_deleted in [false, true] {
+        let claim = observed.volumes.iter_mut().find(|one| one.name == "data-cache-0-0");
+        claim.unwrap().deleting = is_deleted;
+        let text = say(&plan(&world.cluster(), &observed));
+        assert_eq!(text.contains("so the replicas stay"), is_deleted, "{text}");
+    }
 }

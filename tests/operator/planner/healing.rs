@@ -305,6 +305,24 @@ fn a_lost_pod_stays_if_it_has_the_last_copy_or_the_user_says_so() {
 }
 
 #[test]
+fn a_lost_durable_shard_keeps_its_volume_although_it_has_announced_no_slot() {
+    let mut run = Run::new(durable(), local_volumes);
+    run.world.spec["replicasPerShard"] = json!(0);
+    run.world.spec["durability"] = json!({"mode": "Sync"});
+    run.pass(80, 0);
+    run.world.spec["rebalance"] = json!({"policy": "Manual"});
+    run.world.spec["shards"] = json!(4);
+    run.pass(20, 0);
+    run.deleted.clear();
+    run.world.machines += 1;
+    run.world.pods.get_mut("cache-3-0").unwrap().machine = "machine-3".to_owned();
+    run.world.power_off("machine-3");
+    run.pass(20, 600);
+    assert_eq!(run.deleted, [""; 0]);
+    run.assert_condition("PodsStranded", &["True ReplacementBlocked", "cache-3-0", "no other pod"]);
+}
+
+#[test]
 fn without_node_access_pods_are_replaced_and_the_status_names_the_claims() {
     let mut run = Run::new(durable(), |world| {
         local_volumes(world);
