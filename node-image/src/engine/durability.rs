@@ -80,8 +80,9 @@ impl Durability {
 pub(crate) fn on_rules(core: &mut Core, rules: CommitRules) {
     let commit = &mut core.durability.commit;
     let (was_confirmed, acknowledged_as) = (commit.is_confirmed(), commit.acknowledges_as());
-    let awaited_release = commit.awaits_release();
+    let (awaited_release, applied) = (commit.awaits_release(), commit.applies());
     commit.set_rules(rules);
+    let begins = commit.applies() && !applied;
     if awaited_release && !commit.awaits_release() {
         core.replication.following.iter_mut().for_each(handshake::retry_now);
     }
@@ -89,6 +90,9 @@ pub(crate) fn on_rules(core: &mut Core, rules: CommitRules) {
     if commit.is_confirmed() && !was_confirmed {
         core.durability.unchanged_until = 0;
         dependencies::reset(core);
+    }
+    if begins {
+        held_output::on_durable_mode(core);
     }
     if is_new_copy && replication::is_in_sync(core) {
         ack::want(core);

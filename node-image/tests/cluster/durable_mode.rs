@@ -109,6 +109,19 @@ fn without_enough_copies_only_what_needs_a_commit_fails() {
 }
 
 #[test]
+fn requests_are_answered_while_the_mode_begins_with_too_few_copies() {
+    let options = "--holdfast-durability sync --holdfast-min-copies 2 --holdfast-log-marks yes";
+    let options: Vec<_> = options.split(' ').chain(AOF).collect();
+    // The mode begins during a request in about one of ten starts.
+    for _ in 0..30 {
+        let cluster = Cluster::unjoined(|root| vec![Server::node(root, &options)]);
+        let mut client = cluster.nodes[0].open();
+        assert_eq!(client.text("CLUSTER ADDSLOTSRANGE 0 16383"), "OK");
+        eventually("it applies", || client.text("CLUSTER INFO").contains("durability:sync"));
+    }
+}
+
+#[test]
 fn slots_stay_closed_while_the_target_shard_of_a_handoff_is_down() {
     let options = [
         "--holdfast-durability",

@@ -3,6 +3,7 @@
 use holdfast_wire::resp::ReplyBuf;
 
 use super::Core;
+use crate::base::effect_log::EntryKind;
 use crate::engine::clients::ClientId;
 use crate::messages::reply::AnswerToken;
 
@@ -18,8 +19,11 @@ impl Core {
     pub fn answer(&mut self, token: AnswerToken, write: impl FnOnce(&mut ReplyBuf)) {
         let Some(id) = self.answers.remove(&token) else { return };
         // Such a reply exposes no data, unless it follows a write, as that of MIGRATE does.
-        let has_written = self.log.end() != self.turn_began_at || !self.unit.is_empty();
-        let after = if self.durability.applies() && !has_written { 0 } else { self.reply_after() };
+        let has_written = || {
+            !self.unit.is_empty() || self.log.turn().iter().any(|it| it.kind == EntryKind::Effect)
+        };
+        let is_durable = self.durability.applies() || self.config.is_durable();
+        let after = if is_durable && !has_written() { 0 } else { self.reply_after() };
         let Some(client) = self.clients.get_mut(id) else { return };
         let mut reply = ReplyBuf::new(client.protocol);
         if !client.waits_unanswered {

@@ -40,6 +40,8 @@ pub(super) struct HeldOutput {
     released: u64,
     /// Turns that are not released, each with the offset that it waits for.
     turns: VecDeque<(u64, u64)>,
+    /// The last of them that ended before durable mode began, and so needs no commit.
+    last_async: Option<(u64, u64)>,
     /// Clients whose next output waits for one of them.
     clients: BTreeSet<ClientId>,
     messages: VecDeque<(u64, Vec<Published>)>,
@@ -132,9 +134,18 @@ pub(crate) fn end_turn(core: &mut Core) {
     release(core);
 }
 
+/// Durable mode begins. It may have too few copies at first, which must not fail earlier requests.
+pub(crate) fn on_durable_mode(core: &mut Core) {
+    core.persistence.held.last_async = core.persistence.held.turns.back().copied();
+}
+
 fn release(core: &mut Core) {
     let (safe, held) = (core.safe_offset(), &mut core.persistence.held);
     let before = held.released;
+    if let Some((turn, _)) = held.last_async.take_if(|(_, end)| *end <= core.log.released()) {
+        held.released = turn.max(before);
+        held.turns.retain(|(later, _)| *later > turn);
+    }
     while let Some((turn, _)) = held.turns.front().filter(|(_, offset)| *offset <= safe) {
         held.released = *turn;
         held.turns.pop_front();
