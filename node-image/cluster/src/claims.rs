@@ -12,6 +12,7 @@ use holdfast_wire::bus::{Body, Header, Packet};
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::SlotSet;
 
+use crate::event::LinkId;
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ready::LogLevel;
@@ -19,7 +20,7 @@ use crate::transit::Transit;
 
 impl Node {
     /// Compares the slots of a heartbeat with our view.
-    pub(crate) fn learn_slots(&mut self, header: &Header) {
+    pub(crate) fn learn_slots(&mut self, link: LinkId, header: &Header) {
         let Some(peer) = self.peers.get(&header.sender) else { return };
         let claimer = if peer.is_replica { peer.primary } else { Some(header.sender) };
         let Some(claimer) = claimer else { return };
@@ -29,12 +30,12 @@ impl Node {
         if claimer == header.sender {
             self.apply_claim(claimer, header.config_epoch, &header.slots);
         }
-        self.tell_newer_claims(header);
+        self.tell_newer_claims(link, header);
     }
 
     /// Sends an UPDATE for each owner with a newer epoch of slots that the sender advertises. That
     /// owner may be the sender's own primary, whose last claim the sender may have missed.
-    pub(crate) fn tell_newer_claims(&mut self, header: &Header) {
+    pub(crate) fn tell_newer_claims(&mut self, link: LinkId, header: &Header) {
         let newer: Vec<_> = self
             .slots
             .iter()
@@ -44,11 +45,9 @@ impl Node {
             .collect();
         for owner in newer {
             let claim_pending = owner == self.id && self.told.is_some();
-            let Some(link) = self.link_of(header.sender).filter(|_| !claim_pending) else {
-                continue;
-            };
-            let packet = self.update_about(owner);
-            self.send(link, &packet, None);
+            if !claim_pending {
+                self.reply(link, header.sender, &self.update_about(owner), None);
+            }
         }
     }
 

@@ -61,6 +61,7 @@ impl Node {
             let Some(sent) = peer.ping_sent else { continue };
             let quiet = now.since(sent).min(now.since(peer.heard));
             let link = peer.link.and_then(|link| self.links.get(&link));
+            let reply_ms = if peer.well() { timeout } else { ASK_FAILED_AGAIN_MS };
             if let Some(link) = link
                 && link.connected
                 && now.since(link.created) > timeout / 2
@@ -69,11 +70,10 @@ impl Node {
                 stuck.push(*id);
             } else if let Some(link) = link
                 && link.connected
-                && !peer.well()
-                && now.since(sent.max(link.created)) > ASK_FAILED_AGAIN_MS
+                && now.since(sent.max(link.created)) > reply_ms
             {
-                // The ping may have been lost in a network outage that has ended. Packets on the
-                // peer's own link do not answer it.
+                // A network outage that has ended may have left the link half-open. Packets on the
+                // peer's own link do not answer the ping.
                 stuck.push(*id);
             }
             if quiet > timeout && peer.well() {

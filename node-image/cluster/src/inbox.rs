@@ -95,7 +95,7 @@ impl Node {
             Body::Publish { channel, message, sharded } => {
                 self.out.published.push(Published { channel, message, sharded });
             }
-            Body::VoteRequest => self.vote_requested(&header),
+            Body::VoteRequest => self.vote_requested(link, &header),
             Body::Vote => self.vote_received(&header),
             Body::Update { node, config_epoch, slots } => {
                 self.told_update(node, config_epoch, &slots);
@@ -187,7 +187,7 @@ impl Node {
             return;
         }
         self.learn_role(header);
-        self.learn_slots(header);
+        self.learn_slots(link, header);
         self.resolve_epoch_collision(header);
         self.learn_gossip(header.sender, &heartbeat.gossip);
         let asked = heartbeat.extensions.holdfast.is_some_and(|ours| ours.take_over);

@@ -276,6 +276,20 @@ impl Node {
         self.send_to(&[link], packet, after);
     }
 
+    /// Answers a member on the link of its request, because our own link to it may be half-open.
+    /// It would ignore the answer there until we have sent our cluster id.
+    pub(crate) fn reply(
+        &mut self,
+        link: LinkId,
+        to: NodeId,
+        packet: &Packet,
+        after: Option<Ticket>,
+    ) {
+        let is_introduced = self.links.get(&link).is_some_and(|link| link.introduced);
+        let link = if is_introduced { Some(link) } else { self.link_of(to) };
+        self.send_to(link.as_slice(), packet, after);
+    }
+
     /// Sends one packet on many links.
     pub(crate) fn send_to(&mut self, links: &[LinkId], packet: &Packet, after: Option<Ticket>) {
         if links.is_empty() {

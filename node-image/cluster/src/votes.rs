@@ -8,6 +8,7 @@ use holdfast_wire::bus::{Body, Header};
 use holdfast_wire::id::NodeId;
 
 use crate::election::LastVote;
+use crate::event::LinkId;
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::Kind;
@@ -18,7 +19,7 @@ use crate::ready::LogLevel;
 pub(crate) const HOLD_OURS_MS: u64 = 500;
 
 impl Node {
-    pub(crate) fn vote_requested(&mut self, header: &Header) {
+    pub(crate) fn vote_requested(&mut self, link: LinkId, header: &Header) {
         let candidate = header.sender;
         if !(self.config.arbiter || self.is_primary() && self.slots.has_slots(self.id)) {
             return;
@@ -26,13 +27,13 @@ impl Node {
         if let Some(vote) = self.last_vote
             && (vote.epoch, vote.candidate) == (header.current_epoch, candidate)
         {
-            self.send_vote(vote);
+            self.send_vote(link, vote);
             return;
         }
         if let Some(reason) = self.reason_to_deny(header) {
             self.log(LogLevel::Warning, format!("Failover auth denied to {candidate}: {reason}."));
             // A replica that missed its primary's last claim has no other way to learn of it.
-            self.tell_newer_claims(header);
+            self.tell_newer_claims(link, header);
             return;
         }
         self.last_vote_epoch = header.current_epoch;
@@ -49,15 +50,14 @@ impl Node {
             LogLevel::Notice,
             format!("Failover auth granted to {candidate} for epoch {}.", vote.epoch),
         );
-        self.send_vote(vote);
+        self.send_vote(link, vote);
     }
 
-    fn send_vote(&mut self, vote: LastVote) {
-        let Some(link) = self.link_of(vote.candidate) else { return };
+    fn send_vote(&mut self, link: LinkId, vote: LastVote) {
         let mut packet = self.packet_of(Body::Vote);
         packet.header.current_epoch = vote.epoch;
         let after = vote.ticket.filter(|ticket| *ticket > self.durable);
-        self.send(link, &packet, after);
+        self.reply(link, vote.candidate, &packet, after);
     }
 
     fn reason_to_deny(&self, header: &Header) -> Option<String> {
