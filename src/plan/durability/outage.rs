@@ -31,6 +31,8 @@ pub(crate) struct Outage<'t, 'a> {
     pub(crate) fingerprint: String,
     /// The pods in which the in-sync copies were, if they do not respond.
     missing: Vec<String>,
+    /// The pod of an in-sync copy that responds, but cannot write to its disk.
+    faulty: Option<&'t str>,
 }
 
 impl Outage<'_, '_> {
@@ -41,6 +43,8 @@ impl Outage<'_, '_> {
             "too few voters respond to confirm an in-sync copy as primary. Bring the other \
              primaries or the arbiters back"
                 .to_owned()
+        } else if let Some(pod) = self.faulty {
+            format!("the in-sync copy in {pod} has a disk error. Repair or expand its volume")
         } else if missing.is_empty() {
             "no remaining copy is known to have every acknowledged write".to_owned()
         } else {
@@ -92,7 +96,9 @@ fn outage<'t, 'a>(
 ) -> Option<Outage<'t, 'a>> {
     let members = topology.shard_members(shard);
     let set = newest_set(&members).cloned().unwrap_or_default();
-    let in_sync = members.iter().filter(|member| member.is_in(&set)).count();
+    let is_sound = |member: &Member<'_>| member.state.disk_fault.is_empty();
+    let in_sync = members.iter().filter(|one| one.is_in(&set) && is_sound(one)).count();
+    let faulty = members.iter().copied().find(|one| one.is_in(&set) && !is_sound(one));
     // The voters may have been replaced while the shard could not change its witnesses.
     let responds =
         |id: &NodeId| topology.members.contains_key(id) || voting.arbiters.contains_key(id);
@@ -105,7 +111,7 @@ fn outage<'t, 'a>(
     }
     // A new node that has not joined the shard could not claim its slots.
     let joined = members.iter().copied().filter(|one| one.primary_id.is_some() || !one.is_empty());
-    let candidate = joined.max_by_key(|one| {
+    let candidate = joined.filter(|one| is_sound(one)).max_by_key(|one| {
         let is_complete = !one.is_lame() && one.state.has_copy != Some(false);
         (one.is_in(&set), is_complete, one.state.offset, one.state.keys)
     });
@@ -119,6 +125,7 @@ fn outage<'t, 'a>(
         shard,
         lacks_voters: in_sync > 0,
         candidate,
+        faulty: faulty.map(|one| one.pod.name.as_str()),
         fingerprint: format!("{shard}-{:016x}", fnv64(format!("{state:?}").as_bytes())),
         missing: missing.map(|ordinal| pod_name(&cluster.name, shard, ordinal)).collect(),
     })
@@ -129,7 +136,9 @@ pub(in crate::plan) fn resolve(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, settings) = (context.cluster, &context.cluster.durability);
     let outages = outages(cluster, &context.topology, &context.voting);
     for outage in &outages {
-        let is_lost = !outage.lacks_voters && context.whole_shard_answers(outage.shard);
+        let is_lost = !outage.lacks_voters
+            && outage.faulty.is_none()
+            && context.whole_shard_answers(outage.shard);
         let reason = if is_lost { WaitingFor::LostSlots } else { WaitingFor::InSyncCopy };
         plan.wait(reason, &shard_name(&cluster.name, outage.shard), outage.message(cluster));
     }

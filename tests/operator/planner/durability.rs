@@ -320,3 +320,17 @@ fn the_last_replica_stays_while_the_claim_of_its_primary_is_being_deleted() {
         assert_eq!(text.contains("so the replicas stay"), is_deleted, "{text}");
     }
 }
+
+#[test]
+fn an_in_sync_copy_with_a_disk_error_does_not_hide_an_outage() {
+    let mut world = created(sync(3, 1));
+    assert_eq!(roles(&mut world)[0], "cache-0-0");
+    world.kill("cache-0-0", true);
+    let mut observed = world.observe();
+    for fault in ["", "Input/output error"] {
+        let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!() };
+        (state.disk_fault, state.link_up) = (fault.to_owned(), false);
+        let text = say(&plan(&world.cluster(), &observed));
+        assert_eq!(text.contains("cache-0-1 has a disk error"), !fault.is_empty(), "{text}");
+    }
+}
