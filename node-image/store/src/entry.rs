@@ -12,7 +12,8 @@
 //! ```
 //!
 //! A string of up to 128 bytes is stored inline, so a 16-byte key with a 16-byte value takes 40
-//! bytes, or 48 with a deadline. Any other value is an inline [`Value`] plus its heap data.
+//! bytes, or 48 with a deadline. So is a tiny collection (`entry/inline.rs`). Any other value is
+//! a [`Value`] in the entry plus its heap data.
 //!
 //! An [`Entry`] is a pointer. Its upper 16 bits, which user-space addresses do not use, hold a tag
 //! from the key's hash. A table compares tags before it follows a pointer.
@@ -33,9 +34,11 @@ use crate::table::NEVER;
 use crate::value::Value;
 
 mod deadline;
+mod inline;
 mod new_value;
 mod overwrite;
 
+use inline::Inline;
 pub(crate) use new_value::NewValue;
 
 /// The longest string that is stored inline in its entry.
@@ -56,6 +59,8 @@ const FORM_INT: u64 = 0;
 const FORM_EMBSTR: u64 = 1;
 const FORM_RAW: u64 = 2;
 const FORM_VALUE: u64 = 3;
+/// Stored as [`FORM_VALUE`] with a text length above 0.
+const FORM_INLINE: u64 = 7;
 
 const WORD: usize = 8;
 const TAG_AT: u32 = 48;
@@ -68,6 +73,8 @@ pub(crate) enum Content<'a> {
     Int(i64),
     /// A string stored inline.
     Text(&'a [u8], TextForm),
+    /// A collection stored inline.
+    Inline(Inline<'a>),
     /// Anything else.
     Value(&'a Value),
 }
@@ -108,7 +115,10 @@ impl Parts {
 }
 
 fn form_of(header: u64) -> u64 {
-    header >> FORM_AT & 3
+    match header >> FORM_AT & 3 {
+        FORM_VALUE if text_len_of(header) > 0 => FORM_INLINE,
+        form => form,
+    }
 }
 
 fn text_len_of(header: u64) -> usize {
@@ -141,7 +151,7 @@ unsafe impl Sync for Entry where Value: Sync {}
 impl Entry {
     /// Allocates a new entry.
     pub(crate) fn new(key: &[u8], fresh: NewValue<'_>, deadline_ms: i64, hash: u32) -> Self {
-        let mut header = fresh.form() << FORM_AT | (fresh.text_len() as u64) << TEXT_LEN_AT;
+        let mut header = (fresh.form() & 3) << FORM_AT | (fresh.text_len() as u64) << TEXT_LEN_AT;
         match u8::try_from(key.len()) {
             Ok(len) => header |= u64::from(len) << KEY_LEN_AT,
             Err(_) => header |= LONG_KEY,
@@ -242,13 +252,14 @@ impl Entry {
             }
             FORM_EMBSTR => Content::Text(self.bytes_at(parts.text, parts.end), TextForm::Embstr),
             FORM_RAW => Content::Text(self.bytes_at(parts.text, parts.end), TextForm::Raw),
+            FORM_INLINE => Content::Inline(Inline::read(self.bytes_at(parts.text, parts.end))),
             // SAFETY: the form says that a word-aligned value is stored there; it changes only
             // through `&mut self`.
             _ => Content::Value(unsafe { self.memory().add(parts.fixed).cast::<Value>().as_ref() }),
         }
     }
 
-    /// The content as a `Value`. An inline string is copied.
+    /// The content as a `Value`. Inline content is copied.
     pub(crate) fn value(&self) -> Cow<'_, Value> {
         match self.content() {
             Content::Int(number) => Cow::Owned(StringValue::Int(number).into()),
@@ -258,11 +269,12 @@ impl Entry {
             Content::Text(text, TextForm::Raw) => {
                 Cow::Owned(StringValue::raw(text.to_vec()).into())
             }
+            Content::Inline(inline) => Cow::Owned(inline.to_value()),
             Content::Value(value) => Cow::Borrowed(value),
         }
     }
 
-    /// The stored `Value`, or the entry itself if it holds an inline string or integer.
+    /// The stored `Value`, or the entry itself if its content is inline.
     pub(crate) fn value_mut(&mut self) -> Result<&mut Value, &mut Self> {
         let header = self.header();
         if form_of(header) != FORM_VALUE {
@@ -318,7 +330,7 @@ impl Entry {
             && (fresh.form() == form_of(header)
                 || (is_text(fresh.form()) && is_text(form_of(header))));
         if same_room {
-            let changed = header & !(3 << FORM_AT) | fresh.form() << FORM_AT;
+            let changed = header & !(3 << FORM_AT) | (fresh.form() & 3) << FORM_AT;
             self.header_cell().store(changed, Relaxed);
             // SAFETY: `parts` matches the new form and length, and the old value has been moved
             // out.
@@ -420,6 +432,10 @@ unsafe fn write_fresh(memory: NonNull<u8>, parts: Parts, fresh: NewValue<'_>) {
             NewValue::Text(text, _) => {
                 memory.add(parts.text).copy_from_nonoverlapping(bytes_of(text), text.len());
             }
+            NewValue::Inline(Inline { kind, block }) => {
+                memory.add(parts.text).write(kind);
+                memory.add(parts.text + 1).copy_from_nonoverlapping(bytes_of(block), block.len());
+            }
             NewValue::Long(text) => {
                 let value = StringValue::verbatim(text).into();
                 memory.add(parts.fixed).cast::<Value>().write(value);
@@ -446,14 +462,11 @@ impl Drop for Entry {
 
 impl Clone for Entry {
     fn clone(&self) -> Self {
-        let mut value;
         let fresh = match self.content() {
             Content::Int(number) => NewValue::Int(number),
             Content::Text(text, form) => NewValue::Text(text, form),
-            Content::Value(stored) => {
-                value = stored.clone();
-                NewValue::Value(std::mem::replace(&mut value, Value::String(StringValue::Int(0))))
-            }
+            Content::Inline(inline) => NewValue::Inline(inline),
+            Content::Value(stored) => NewValue::Value(stored.clone()),
         };
         let hash = (self.tag() as u32) << 16;
         let copy = Self::new(self.key(), fresh, self.deadline_ms(), hash);

@@ -4,21 +4,8 @@
 //! It becomes a table, permanently, when it has too many fields, a field that is too long, or a
 //! field with a deadline. OBJECT ENCODING reports `listpack` and `hashtable`.
 //!
-//! A field's deadline precedes its value in the same allocation. A flag next to the hash marks it,
-//! so a field without a deadline pays nothing:
-//!
-//! ```text
-//!   plain  | value ......... |        timed  | deadline 8 | value ......... |
-//! ```
-//!
-//! A large value has its own allocation, which pending replies can share.
-//!
 //! An expired field remains until the active expiry cycle removes it. [`HashView`] shows the hash
 //! at a given time, without such fields. HLEN still counts them, as in Valkey 9.
-
-use std::sync::Arc;
-
-use holdfast_wire::resp::reply::SHARED_BYTES_MIN;
 
 use crate::{
     heap,
@@ -30,96 +17,11 @@ use crate::{
     value::Encoding,
 };
 
+mod field;
 mod view;
 
+use field::Field;
 pub use view::HashView;
-
-/// The size of a stored deadline.
-const DEADLINE_BYTES: usize = 8;
-
-/// A value, with its deadline if it has one.
-#[derive(Clone, Debug)]
-enum Stored {
-    /// The value, preceded by its deadline if it has one.
-    Plain(Box<[u8]>),
-    /// A value of at least [`SHARED_BYTES_MIN`]. Boxed, so that it does not enlarge every field.
-    Large(Box<(i64, Arc<Vec<u8>>)>),
-}
-
-#[derive(Clone, Debug)]
-struct Field {
-    hash: u32,
-    /// Whether the value has a deadline.
-    timed: bool,
-    name: Box<[u8]>,
-    stored: Stored,
-}
-
-impl Field {
-    fn new(hash: u32, name: &[u8], value: &[u8]) -> Self {
-        let (name, stored) = (name.into(), Stored::Plain(Box::default()));
-        let mut field = Self { hash, timed: false, name, stored };
-        field.store(value, NEVER);
-        field
-    }
-
-    fn value(&self) -> Text<'_> {
-        match &self.stored {
-            Stored::Plain(bytes) => {
-                let from = if self.timed { DEADLINE_BYTES } else { 0 };
-                Text::Bytes(bytes.get(from..).unwrap_or_default())
-            }
-            Stored::Large(large) => Text::Shared(&large.1),
-        }
-    }
-
-    fn store(&mut self, value: &[u8], deadline_ms: i64) {
-        self.timed = deadline_ms != NEVER;
-        self.stored = if value.len() >= SHARED_BYTES_MIN {
-            Stored::Large(Box::new((deadline_ms, Arc::new(value.to_vec()))))
-        } else if self.timed {
-            Stored::Plain([&deadline_ms.to_le_bytes()[..], value].concat().into())
-        } else {
-            Stored::Plain(value.into())
-        };
-    }
-
-    fn set_deadline(&mut self, deadline_ms: i64) {
-        if let Stored::Large(large) = &mut self.stored {
-            large.0 = deadline_ms;
-            self.timed = deadline_ms != NEVER;
-        } else {
-            let value = self.value().to_vec();
-            self.store(&value, deadline_ms);
-        }
-    }
-}
-
-impl Item for Field {
-    fn hash(&self) -> u32 {
-        self.hash
-    }
-
-    fn heap_bytes(&self) -> usize {
-        let value = match &self.stored {
-            Stored::Plain(bytes) => heap::block(bytes.len()),
-            Stored::Large(large) => {
-                heap::block(size_of_val(&**large))
-                    + heap::shared(size_of::<Vec<u8>>())
-                    + heap::block(large.1.capacity())
-            }
-        };
-        heap::block(self.name.len()) + value
-    }
-
-    fn deadline_ms(&self) -> i64 {
-        match &self.stored {
-            _ if !self.timed => NEVER,
-            Stored::Plain(bytes) => bytes.first_chunk().map_or(NEVER, |ms| i64::from_le_bytes(*ms)),
-            Stored::Large(large) => large.0,
-        }
-    }
-}
 
 fn expiry_of(field: &Field) -> Option<i64> {
     Some(field.deadline_ms()).filter(|deadline_ms| *deadline_ms != NEVER)
@@ -163,12 +65,12 @@ fn shown<'a>((name, value): (PackedElement<'a>, PackedElement<'a>)) -> Timed<'a>
 }
 
 fn shown_field(field: &Field) -> Timed<'_> {
-    (Text::Bytes(&field.name), field.value(), expiry_of(field))
+    (Text::Bytes(field.name()), field.value(), expiry_of(field))
 }
 
 impl Large {
     fn find(&self, name: &[u8]) -> Option<&Field> {
-        self.fields.find(self.seed.hash(name), |field| *field.name == *name)
+        self.fields.find(self.seed.hash(name), name)
     }
 }
 
@@ -218,6 +120,11 @@ impl Hash {
             Form::Small(packed) => Some(packed.as_bytes()),
             Form::Large(_) => None,
         }
+    }
+
+    /// The inverse of [`Hash::block`].
+    pub(crate) fn from_block(block: &[u8]) -> Self {
+        Self { form: Form::Small(Packed::from_block(block)) }
     }
 
     /// The heap size in bytes.
@@ -287,10 +194,10 @@ impl Hash {
         let Form::Large(large) = &mut self.form else { return false };
         let Large { fields, seed } = &mut **large;
         let hash = seed.hash(name);
-        let Some(field) = fields.find_mut(hash, |field| *field.name == *name) else { return false };
+        let Some(field) = fields.find_mut(hash, name) else { return false };
         let (had_ms, has_ms) = (field.deadline_ms(), expiry_ms.unwrap_or(NEVER));
         let before = field.heap_bytes();
-        field.set_deadline(has_ms);
+        *field = Field::new(hash, name, field.value(), has_ms);
         let after = field.heap_bytes();
         fields.resized_item(before, after);
         fields.moved_deadline(hash, had_ms, has_ms);
@@ -300,9 +207,9 @@ impl Hash {
     /// Removes expired fields and returns their names: at least one if any has expired, and at most
     /// about `wanted`.
     pub fn take_due(&mut self, now_ms: i64, wanted: usize) -> Vec<Box<[u8]>> {
-        let mut due = Vec::new();
+        let mut due: Vec<Box<[u8]>> = Vec::new();
         if let Form::Large(large) = &mut self.form {
-            large.fields.due(now_ms, wanted, |field| due.push(field.name.clone()));
+            large.fields.due(now_ms, wanted, |field| due.push(field.name().into()));
         }
         for name in &due {
             self.remove(name);
@@ -341,19 +248,23 @@ impl Hash {
             Form::Large(large) => {
                 let Large { fields, seed } = &mut **large;
                 let hash = seed.hash(name);
-                match fields.find_mut(hash, |field| *field.name == *name) {
+                match fields.find_mut(hash, name) {
                     Some(field) => {
                         let before = field.heap_bytes();
                         let had_ms = field.deadline_ms();
                         let has_ms = if keep { had_ms } else { NEVER };
-                        field.store(value, has_ms);
+                        *field = Field::new(hash, name, Text::Bytes(value), has_ms);
                         let after = field.heap_bytes();
                         fields.resized_item(before, after);
                         fields.moved_deadline(hash, had_ms, has_ms);
                         false
                     }
                     None => {
-                        fields.insert(Field::new(hash, name, value));
+                        fields.insert(
+                            hash,
+                            Field::new(hash, name, Text::Bytes(value), NEVER),
+                            seed,
+                        );
                         true
                     }
                 }
@@ -370,7 +281,8 @@ impl Hash {
         let seed = limits.seed;
         let mut fields = Table::default();
         for (name, value, _) in pairs(packed).map(shown) {
-            fields.insert(Field::new(seed.hash(&name), &name, &value));
+            let hash = seed.hash(&name);
+            fields.insert(hash, Field::new(hash, &name, value, NEVER), &seed);
         }
         self.form = Form::Large(Box::new(Large { fields, seed }));
     }
@@ -384,7 +296,7 @@ impl Hash {
             }
             Form::Large(large) => {
                 let Large { fields, seed } = &mut **large;
-                fields.remove(seed.hash(name), |field| *field.name == *name).is_some()
+                fields.remove(seed.hash(name), name).is_some()
             }
         }
     }

@@ -52,6 +52,13 @@ pub(crate) fn copy<T: Clone>(items: &Vec<T>) -> Vec<T> {
     copy
 }
 
+/// Makes room for one more item, by growing to the next size class instead of doubling.
+pub(crate) fn reserve_one<T>(items: &mut Vec<T>) {
+    if items.len() == items.capacity() {
+        items.reserve_exact(array::<T>(items.len() + 1) / size_of::<T>() - items.len());
+    }
+}
+
 /// Releases spare capacity. `Vec::shrink_to_fit` alone may free nothing: the allocator keeps a
 /// block in place as long as half of it is used.
 pub(crate) fn shrink<T>(items: &mut Vec<T>) {

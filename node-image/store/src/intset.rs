@@ -67,6 +67,11 @@ impl IntSet {
         Ok(set)
     }
 
+    /// The inverse of [`IntSet::as_bytes`].
+    pub(crate) fn from_block(block: &[u8]) -> Self {
+        Self { bytes: block.to_vec() }
+    }
+
     /// The block itself.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes

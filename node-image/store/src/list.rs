@@ -369,13 +369,22 @@ impl List {
         }
     }
 
+    /// The inverse of [`List::only_block`].
+    pub(crate) fn from_block(block: &[u8]) -> Self {
+        let node = Node::of(block::Block::from_block(block));
+        Self { len: node.len(), nodes_bytes: node.heap_bytes(), nodes: Chain::Short(node) }
+    }
+
     /// Whether Redis would keep it in a single listpack.
     pub(crate) fn fits_one_node(&self, limits: &Limits) -> bool {
         let size = limits.list_max_listpack_size;
+        let in_listpack = |node: &Node| node.bytes() + node.len() - 1;
         let mut nodes = self.nodes.iter();
         (size < 0 || self.len <= size.max(1) as usize)
             && nodes
-                .try_fold(node::node_bytes_max(size), |room, node| room.checked_sub(node.bytes()))
+                .try_fold(node::node_bytes_max(size), |room, node| {
+                    room.checked_sub(in_listpack(node))
+                })
                 .is_some()
     }
 

@@ -101,18 +101,6 @@ impl Builder {
         write_header(&mut self.bytes, self.count);
         self.bytes
     }
-
-    /// Appends `count` entries encoded by [`write_entry`].
-    pub(crate) fn push_row(&mut self, row: &[u8], count: usize) {
-        self.bytes.extend_from_slice(row);
-        self.count += count;
-    }
-}
-
-/// The element at an offset in trusted entries, and the offset of the next one.
-pub(crate) fn element_at(row: &[u8], at: usize) -> Option<(Element<'_>, usize)> {
-    let (element, length) = entry_at(row.get(at..)?)?;
-    Some((element, at + length))
 }
 
 /// Writes the header of a whole listpack over its first bytes.
@@ -125,7 +113,7 @@ fn write_header(bytes: &mut [u8], count: usize) {
 }
 
 /// Appends one entry, followed by its length.
-pub(crate) fn write_entry(out: &mut Vec<u8>, element: Element<'_>) {
+fn write_entry(out: &mut Vec<u8>, element: Element<'_>) {
     let (head, head_bytes) = head_of(element);
     let text = if let Element::Bytes(text) = element { text } else { &[] };
     out.extend_from_slice(head.get(..head_bytes).unwrap_or_default());
@@ -138,12 +126,6 @@ pub(crate) fn entry_bytes(element: Element<'_>) -> usize {
     let text_bytes = if let Element::Bytes(text) = element { text.len() } else { 0 };
     let length = head_of(element).1 + text_bytes;
     length + back_length_bytes(length)
-}
-
-/// The entry at the start of `bytes` and its total size; `None` at the terminator.
-pub(crate) fn entry_at(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
-    let (element, length) = decode(bytes)?;
-    Some((element, length + back_length_bytes(length)))
 }
 
 /// An element's header and the header's length. For an integer this is the whole encoding; for a

@@ -43,6 +43,11 @@ impl Packed {
         packed
     }
 
+    /// The inverse of [`Packed::as_bytes`].
+    pub(crate) fn from_block(block: &[u8]) -> Self {
+        Self(block.to_vec().into())
+    }
+
     /// The number of elements.
     pub(crate) fn count(&self) -> usize {
         self.0.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize)

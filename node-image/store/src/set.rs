@@ -18,7 +18,7 @@ use crate::{
     packed::Packed,
     packed_element::EncodedElement,
     string::Text,
-    table::{Item, Table},
+    table::{Element, Table},
     value::Encoding,
 };
 
@@ -26,18 +26,19 @@ use crate::{
 const INTSET_ENTRIES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Debug)]
-struct Member {
-    hash: u32,
-    name: Box<[u8]>,
+struct Large {
+    members: Table<Element>,
+    seed: HashSeed,
 }
 
-impl Item for Member {
-    fn hash(&self) -> u32 {
-        self.hash
-    }
-
-    fn heap_bytes(&self) -> usize {
-        heap::block(self.name.len())
+impl Large {
+    fn insert(&mut self, member: &[u8]) -> bool {
+        let hash = self.seed.hash(member);
+        let is_new = self.members.find(hash, member).is_none();
+        if is_new {
+            self.members.insert(hash, Element::new(hash, &[member], None), &self.seed);
+        }
+        is_new
     }
 }
 
@@ -45,7 +46,7 @@ impl Item for Member {
 enum Form {
     Numbers(IntSet),
     Small(Packed),
-    Large { members: Table<Member>, seed: HashSeed },
+    Large(Box<Large>),
 }
 
 /// A set.
@@ -71,7 +72,7 @@ impl Set {
         match &self.form {
             Form::Numbers(numbers) => numbers.len(),
             Form::Small(packed) => packed.count(),
-            Form::Large { members, .. } => members.len(),
+            Form::Large(large) => large.members.len(),
         }
     }
 
@@ -85,7 +86,7 @@ impl Set {
         match self.form {
             Form::Numbers(_) => Encoding::Intset,
             Form::Small(_) => Encoding::Listpack,
-            Form::Large { .. } => Encoding::Hashtable,
+            Form::Large(_) => Encoding::Hashtable,
         }
     }
 
@@ -105,12 +106,22 @@ impl Set {
         }
     }
 
+    /// The inverse of [`Set::block`].
+    pub(crate) fn from_block(block: &[u8]) -> Self {
+        Self { form: Form::Small(Packed::from_block(block)) }
+    }
+
+    /// The inverse of [`Set::as_intset`].
+    pub(crate) fn from_intset(block: &[u8]) -> Self {
+        Self { form: Form::Numbers(IntSet::from_block(block)) }
+    }
+
     /// The heap size in bytes.
     pub fn heap_bytes(&self) -> usize {
         let members = match &self.form {
             Form::Numbers(numbers) => numbers.heap_bytes(),
             Form::Small(packed) => packed.heap_bytes(),
-            Form::Large { members, .. } => members.heap_bytes(),
+            Form::Large(large) => heap::boxed::<Large>() + large.members.heap_bytes(),
         };
         members + heap::boxed::<Self>()
     }
@@ -120,9 +131,7 @@ impl Set {
         match &self.form {
             Form::Numbers(numbers) => parse_i64(member).is_some_and(|n| numbers.contains(n)),
             Form::Small(packed) => packed.find(member, 1).is_some(),
-            Form::Large { members, seed } => {
-                members.find(seed.hash(member), |kept| *kept.name == *member).is_some()
-            }
+            Form::Large(large) => large.members.find(large.seed.hash(member), member).is_some(),
         }
     }
 
@@ -154,14 +163,7 @@ impl Set {
                 packed.insert(packed.end(), [EncodedElement::of(member)]);
                 true
             }
-            Form::Large { members, seed } => {
-                let hash = seed.hash(member);
-                if members.find(hash, |kept| *kept.name == *member).is_some() {
-                    return false;
-                }
-                members.insert(Member { hash, name: member.into() });
-                true
-            }
+            Form::Large(large) => large.insert(member),
         }
     }
 
@@ -181,12 +183,11 @@ impl Set {
     }
 
     fn make_large(&mut self, limits: &Limits) {
-        let seed = limits.seed;
-        let mut members = Table::default();
+        let mut large = Box::new(Large { members: Table::default(), seed: limits.seed });
         for name in self.iter() {
-            members.insert(Member { hash: seed.hash(&name), name: (*name).into() });
+            large.insert(&name);
         }
-        self.form = Form::Large { members, seed };
+        self.form = Form::Large(large);
     }
 
     /// Removes a member; false when there was none.
@@ -200,9 +201,7 @@ impl Set {
                 }
                 None => false,
             },
-            Form::Large { members, seed } => {
-                members.remove(seed.hash(member), |kept| *kept.name == *member).is_some()
-            }
+            Form::Large(large) => large.members.remove(large.seed.hash(member), member).is_some(),
         }
     }
 
@@ -211,11 +210,11 @@ impl Set {
         let (numbers, small, large) = match &self.form {
             Form::Numbers(numbers) => (Some(numbers), None, None),
             Form::Small(packed) => (None, Some(packed), None),
-            Form::Large { members, .. } => (None, None, Some(members)),
+            Form::Large(large) => (None, None, Some(&large.members)),
         };
         let numbers = numbers.into_iter().flat_map(IntSet::iter);
         let small = small.into_iter().flat_map(Packed::iter).map(|(_, word)| word.text());
-        let large = large.into_iter().flat_map(Table::iter).map(|m| Text::Bytes(&m.name));
+        let large = large.into_iter().flat_map(Table::iter).map(|m| Text::Bytes(m));
         numbers.map(|number| Text::Int(IntText::new(number))).chain(small).chain(large)
     }
 
@@ -223,8 +222,8 @@ impl Set {
     /// is visited whole. Every member that exists throughout the scan is visited at least once.
     pub fn scan(&self, cursor: u64, mut show: impl FnMut(&[u8])) -> u64 {
         match &self.form {
-            Form::Large { members, .. } => {
-                u64::from(members.scan(cursor as u32, |member| show(&member.name)))
+            Form::Large(large) => {
+                u64::from(large.members.scan(cursor as u32, |member| show(member)))
             }
             _ => {
                 self.iter().for_each(|member| show(&member));
@@ -236,9 +235,9 @@ impl Set {
     /// Frees part of a table, or all of any other encoding. Returns the number of members freed.
     pub(crate) fn crumble(&mut self) -> usize {
         match &mut self.form {
-            Form::Large { members, .. } => loop {
+            Form::Large(large) => loop {
                 // A segment may be empty, which must not look like the end.
-                match members.crumble() {
+                match large.members.crumble() {
                     None => break 0,
                     Some(0) => {}
                     Some(freed) => break freed,
@@ -256,9 +255,7 @@ impl Set {
                 numbers.get(place(random())).map(|number| Text::Int(IntText::new(number)))
             }
             Form::Small(packed) => packed.iter().nth(place(random())).map(|(_, word)| word.text()),
-            Form::Large { members, .. } => {
-                members.random(random).map(|member| Text::Bytes(&member.name))
-            }
+            Form::Large(large) => large.members.random(random).map(|member| Text::Bytes(member)),
         }
     }
 }

@@ -14,7 +14,7 @@
 //!
 //! Invariant: the table and the tree hold the same members with the same scores.
 
-use std::{convert::Infallible, sync::Arc};
+use std::convert::Infallible;
 
 use holdfast_wire::resp::format_double;
 
@@ -24,7 +24,7 @@ use crate::{
     listpack::Builder,
     number::IntText,
     string::Text,
-    table::{Item, Table},
+    table::{Element, Item, Table},
     value::Encoding,
 };
 
@@ -37,27 +37,16 @@ use tree::{Entry, Tree, order};
 /// A larger integer score is written as a double, as in Redis.
 const INTEGER_MAX: f64 = (i64::MAX / 2) as f64;
 
-#[derive(Clone, Debug)]
-struct Member {
-    hash: u32,
-    score: f64,
-    name: Arc<[u8]>,
-}
-
-impl Item for Member {
-    fn hash(&self) -> u32 {
-        self.hash
-    }
-
-    /// The tree shares the name; it is counted here.
-    fn heap_bytes(&self) -> usize {
-        heap::shared(self.name.len())
+/// The tree shares the name. The table counts its memory.
+impl Item for Entry {
+    fn element(&self) -> &Element {
+        &self.name
     }
 }
 
 #[derive(Clone, Debug)]
 struct Large {
-    members: Table<Member>,
+    members: Table<Entry>,
     tree: Tree,
     seed: HashSeed,
 }
@@ -91,27 +80,27 @@ fn score_text(score: f64) -> Vec<u8> {
 }
 
 impl Large {
-    fn find(&self, member: &[u8]) -> Option<&Member> {
-        self.members.find(self.seed.hash(member), |kept| *kept.name == *member)
+    fn find(&self, member: &[u8]) -> Option<&Entry> {
+        self.members.find(self.seed.hash(member), member)
     }
 
     fn insert(&mut self, member: &[u8], score: f64) {
-        let name: Arc<[u8]> = member.into();
         let hash = self.seed.hash(member);
-        self.members.insert(Member { hash, score, name: Arc::clone(&name) });
-        self.tree.insert(Entry { score, name });
+        let entry = Entry { score, name: Element::new(hash, &[member], None) };
+        self.members.insert(hash, entry.clone(), &self.seed);
+        self.tree.insert(entry);
     }
 
     fn set(&mut self, member: &[u8], score: f64) -> Option<f64> {
         let hash = self.seed.hash(member);
-        let Some(kept) = self.members.find_mut(hash, |kept| *kept.name == *member) else {
+        let Some(kept) = self.members.find_mut(hash, member) else {
             self.insert(member, score);
             return None;
         };
         let old = kept.score;
         if old != score {
             kept.score = score;
-            let name = Arc::clone(&kept.name);
+            let name = kept.name.clone();
             self.tree.remove(old, member);
             self.tree.insert(Entry { score, name });
         }
@@ -120,7 +109,7 @@ impl Large {
 
     fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let hash = self.seed.hash(member);
-        let removed = self.members.remove(hash, |kept| *kept.name == *member)?;
+        let removed = self.members.remove(hash, member)?;
         self.tree.remove(removed.score, member);
         Some(removed.score)
     }
@@ -175,6 +164,11 @@ impl SortedSet {
             Form::Small(block) => Some(block.as_bytes()),
             Form::Large(_) => None,
         }
+    }
+
+    /// The inverse of [`SortedSet::block`].
+    pub(crate) fn from_block(block: &[u8]) -> Self {
+        Self { form: Form::Small(Block::from_block(block)) }
     }
 
     /// The heap size in bytes.
@@ -271,7 +265,7 @@ impl SortedSet {
         match &mut self.form {
             Form::Large(large) => {
                 for Entry { name, .. } in large.tree.range(start, start.saturating_add(count)) {
-                    large.members.remove(large.seed.hash(name), |kept| kept.name == *name);
+                    large.members.remove(large.seed.hash(name), name);
                 }
                 large.tree.remove_range(start, count);
             }

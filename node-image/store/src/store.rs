@@ -16,17 +16,14 @@
 //! Invariants: a database's counters are the sums over its tables; no empty list or hash remains in
 //! a table after a command.
 
-use std::borrow::Cow;
-
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
 
 use crate::{
     access::Tracking,
-    entry::{Content, Entry, NewValue},
+    entry::{Entry, NewValue},
     limits::{HashSeed, Limits},
     random::Random,
     snapshot::Snapshots,
-    string::StringValue,
     table::{NEVER, keys::At},
     value::Value,
 };
@@ -42,6 +39,7 @@ mod incremental_copy;
 mod key_location;
 mod read;
 mod scan;
+mod scratch;
 mod usage;
 mod value_mut;
 
@@ -97,8 +95,7 @@ pub struct Store {
     pub(crate) cuts: Snapshots,
     /// The heap size of all entries, including their values.
     entry_bytes: usize,
-    /// Scratch copy of an inline string, for callers that need a `&Value`.
-    copied: Value,
+    scratch: scratch::Scratch,
     random: Random,
     expired: Vec<Expired>,
     expired_total: u64,
@@ -125,7 +122,7 @@ impl Store {
             dbs: (0..config.databases).map(|id| Db::new(id, slots)).collect(),
             cuts: Snapshots::default(),
             entry_bytes: 0,
-            copied: StringValue::Int(0).into(),
+            scratch: scratch::Scratch::default(),
             random: Random::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
             expired: Vec::new(),
             expired_total: 0,
@@ -257,7 +254,7 @@ impl Store {
         let at = self.live(db, place, key, now_ms)?;
         let entry = self.dbs.get(db)?.at(place.slot, at)?;
         entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
-        Some(as_value(entry, &mut self.copied))
+        Some(self.scratch.value(entry))
     }
 
     /// The value of a key. Does not count as an access.
@@ -265,7 +262,7 @@ impl Store {
         let place = self.place(key);
         let at = self.live(db, place, key, now_ms)?;
         let entry = self.dbs.get(db)?.at(place.slot, at)?;
-        Some(as_value(entry, &mut self.copied))
+        Some(self.scratch.value(entry))
     }
 
     /// A key's collection through `&self`, for commands that read several keys at once after
@@ -274,10 +271,7 @@ impl Store {
     pub fn peek(&self, db: usize, key: &[u8], now_ms: i64) -> Option<&Value> {
         let entry = self.entry(db, self.place(key), key)?;
         let hidden = entry.is_expired(now_ms) && self.rule != ExpiryRule::Ignore;
-        match entry.content() {
-            Content::Value(value) if !hidden && !matches!(value, Value::String(_)) => Some(value),
-            _ => None,
-        }
+        if hidden { None } else { self.scratch.collection(entry) }
     }
 
     /// The value of a key, to be changed. The caller must remove the key when it leaves a list
@@ -474,17 +468,6 @@ impl Store {
 /// `i64::MAX` means no expiry, so an expiry at that time is stored as one millisecond earlier.
 fn deadline_of(expiry_ms: Option<i64>) -> i64 {
     expiry_ms.map_or(NEVER, |expiry_ms| expiry_ms.min(NEVER - 1))
-}
-
-/// An entry's content as a `Value`. An inline string is copied to `copied`.
-fn as_value<'a>(entry: &'a Entry, copied: &'a mut Value) -> &'a Value {
-    match entry.value() {
-        Cow::Borrowed(value) => value,
-        Cow::Owned(value) => {
-            *copied = value;
-            copied
-        }
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 //!                            deleted: marked, gone with its node
 //! ```
 //!
-//! Entries are stored in nodes of about 4 KiB, each a Redis listpack (`stream/node.rs`), in a tree
+//! Entries are stored in nodes of about 4 KiB (`stream/node.rs`), in a tree
 //! keyed by the first id. A lookup finds the last node at or below the id and walks through it.
 //! Trimming drops nodes from the front; approximate trimming drops only whole nodes. Nodes are
 //! reference-counted: a clone shares them all and a write copies one, which makes snapshots cheap.

@@ -13,7 +13,7 @@
 //! that line: everything before it has been visited, whatever splits and merges happened since.
 //! SCAN's guarantee and snapshot cursors rely on this.
 //!
-//! Buckets are stored in reference-counted segments of 64. The directory grows by one pointer per
+//! Buckets are stored in reference-counted segments of 32. The directory grows by one pointer per
 //! segment, and a clone shares each segment until either side writes to it.
 //!
 //! Items may have deadlines. Each segment keeps a lower bound of its deadlines, so expired items
@@ -24,34 +24,54 @@
 //!
 //! Keys have their own table, `table/keys.rs`, which grows in the same way.
 
+mod element;
 pub(crate) mod keys;
 
 use std::sync::Arc;
 
+pub(crate) use element::Element;
+
 use crate::heap::{self, Tally};
+use crate::limits::HashSeed;
 
 /// The deadline of what never expires.
 pub(crate) const NEVER: i64 = i64::MAX;
 
 /// Buckets in a segment.
-const SEGMENT: usize = 64;
+const SEGMENT: usize = 32;
 
 /// Items per bucket, on average, above which a bucket is split.
-const SPLIT_LOAD: usize = 4;
+const SPLIT_LOAD: usize = 8;
 
 /// What a table holds.
 pub(crate) trait Item: Clone {
-    /// The hash of its key; must not change while the item is in a table.
-    fn hash(&self) -> u32;
+    /// The element that has its name, and was created with the hash of that name.
+    fn element(&self) -> &Element;
+
+    /// What identifies it.
+    fn name(&self) -> &[u8] {
+        self.element()
+    }
+
+    /// Whether it has that name, whose hash is given.
+    fn is(&self, hash: u32, name: &[u8]) -> bool {
+        self.element().may_have(hash) && self.name() == name
+    }
 
     /// The heap size of the data that the item owns.
     fn heap_bytes(&self) -> usize {
-        0
+        self.element().heap_bytes()
     }
 
     /// The expiry time, or [`NEVER`] if the item has none.
     fn deadline_ms(&self) -> i64 {
         NEVER
+    }
+}
+
+impl Item for Element {
+    fn element(&self) -> &Element {
+        self
     }
 }
 
@@ -171,52 +191,55 @@ impl<T: Item> Table<T> {
         result
     }
 
-    /// The item of that hash for which `same` holds.
-    pub(crate) fn find(&self, hash: u32, same: impl Fn(&T) -> bool) -> Option<&T> {
+    /// The item with that name, whose hash is given.
+    pub(crate) fn find(&self, hash: u32, name: &[u8]) -> Option<&T> {
         if self.len == 0 {
             return None;
         }
         let bucket = self.bucket(bucket_of(hash, self.bucket_count()));
-        bucket.iter().find(|item| item.hash() == hash && same(item))
+        bucket.iter().find(|item| item.is(hash, name))
     }
 
-    /// Like `find`, but mutable. The item's hash must not change.
-    pub(crate) fn find_mut(&mut self, hash: u32, same: impl Fn(&T) -> bool) -> Option<&mut T> {
+    /// Like `find`, but mutable. The item's name must not change.
+    pub(crate) fn find_mut(&mut self, hash: u32, name: &[u8]) -> Option<&mut T> {
         if self.len == 0 {
             return None;
         }
         let index = bucket_of(hash, self.bucket_count());
         // Search first, so that a miss does not copy a shared segment.
-        let place = self.bucket(index).iter().position(|item| item.hash() == hash && same(item))?;
+        let place = self.bucket(index).iter().position(|item| item.is(hash, name))?;
         self.segment_mut(index).buckets[index % SEGMENT].get_mut(place)
     }
 
     /// Adds an item that is not in the table.
-    pub(crate) fn insert(&mut self, item: T) {
+    pub(crate) fn insert(&mut self, hash: u32, item: T, seed: &HashSeed) {
         if self.buckets == 0 {
             self.add_bucket(Vec::new(), NEVER);
         }
-        let index = bucket_of(item.hash(), self.bucket_count());
+        let index = bucket_of(hash, self.bucket_count());
         let deadline_ms = item.deadline_ms();
         self.bytes.0 += item.heap_bytes();
-        self.change_bucket(index, |bucket| bucket.push(item));
+        self.change_bucket(index, |bucket| {
+            heap::reserve_one(bucket);
+            bucket.push(item);
+        });
         self.moved_deadline_in(index, NEVER, deadline_ms);
         self.len += 1;
         if self.len > self.bucket_count() * SPLIT_LOAD && self.buckets < u32::MAX / 2 {
-            self.split();
+            self.split(seed);
         }
     }
 
     /// Takes an item out.
-    pub(crate) fn remove(&mut self, hash: u32, same: impl Fn(&T) -> bool) -> Option<T> {
+    pub(crate) fn remove(&mut self, hash: u32, name: &[u8]) -> Option<T> {
         if self.len == 0 {
             return None;
         }
         let index = bucket_of(hash, self.bucket_count());
-        let place = self.bucket(index).iter().position(|item| item.hash() == hash && same(item))?;
+        let place = self.bucket(index).iter().position(|item| item.is(hash, name))?;
         let item = self.change_bucket(index, |bucket| {
             let item = bucket.swap_remove(place);
-            if bucket.len() <= bucket.capacity() / 8 {
+            if bucket.len() <= bucket.capacity() / 2 {
                 heap::shrink(bucket);
             }
             item
@@ -226,7 +249,7 @@ impl<T: Item> Table<T> {
         self.timed -= u32::from(item.deadline_ms() != NEVER);
         if self.len == 0 {
             *self = Self::default();
-        } else if self.len < self.bucket_count() && self.buckets > 1 {
+        } else if self.len < 2 * self.bucket_count() && self.buckets > 1 {
             self.merge();
         }
         Some(item)
@@ -295,16 +318,19 @@ impl<T: Item> Table<T> {
     }
 
     /// Splits the next bucket. Items with the additional hash bit move to a new last bucket.
-    fn split(&mut self) {
+    fn split(&mut self, seed: &HashSeed) {
         let low = 1_usize << self.buckets.ilog2();
         let target = self.bucket_count();
         let source = target - low;
         let earliest_ms = self.segments[source / SEGMENT].earliest_ms;
+        let moves = |item: &mut T| {
+            let known = item.element().hash_bit(low.ilog2());
+            known.unwrap_or_else(|| seed.hash(item.name()) as usize & low != 0)
+        };
         let moved = self.change_bucket(source, |bucket| {
-            let (moved, kept) = std::mem::take(bucket)
-                .into_iter()
-                .partition(|item| item.hash() as usize & (2 * low - 1) == target);
-            *bucket = kept;
+            let mut moved = bucket.extract_if(.., moves).collect();
+            heap::shrink(bucket);
+            heap::shrink(&mut moved);
             moved
         });
         self.add_bucket(moved, earliest_ms);
@@ -354,7 +380,7 @@ impl<T: Item> Table<T> {
 
     /// A uniformly random item. `random` must return a new number on each call.
     pub(crate) fn random(&self, mut random: impl FnMut() -> u64) -> Option<&T> {
-        // Rejection sampling: draw one of 16 positions in a bucket, and retry if it is empty. All
+        // Rejection sampling: draw one of 32 positions in a bucket, and retry if it is empty. All
         // items in buckets of up to that size are equally likely.
         const ROOM: usize = 4 * SPLIT_LOAD;
         if self.len == 0 {

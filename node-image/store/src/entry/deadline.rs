@@ -10,7 +10,7 @@ impl Entry {
         self.deadline_ms().min(self.hash().map_or(NEVER, Hash::earliest_ms))
     }
 
-    /// The hash that it holds.
+    /// The hash that it holds, unless it is inline and so has no deadlines.
     pub(crate) fn hash(&self) -> Option<&Hash> {
         match self.boxed_value()? {
             Value::Hash(hash) => Some(hash),
@@ -18,7 +18,7 @@ impl Entry {
         }
     }
 
-    /// Its value, unless that is a short string.
+    /// Its value, unless that is stored inline.
     pub(crate) fn boxed_value(&self) -> Option<&Value> {
         if form_of(self.header()) != FORM_VALUE {
             return None;

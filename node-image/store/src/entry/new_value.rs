@@ -1,6 +1,6 @@
 //! A value to be written into an entry, already in its stored form.
 
-use super::{FORM_EMBSTR, FORM_INT, FORM_RAW, FORM_VALUE, INLINE_BYTES_MAX};
+use super::{FORM_EMBSTR, FORM_INLINE, FORM_INT, FORM_RAW, FORM_VALUE, INLINE_BYTES_MAX, Inline};
 use crate::string::{StringValue, TextForm};
 use crate::value::Value;
 
@@ -13,6 +13,8 @@ pub(crate) enum NewValue<'a> {
     Text(&'a [u8], TextForm),
     /// A longer string, which is copied when the entry is written.
     Long(&'a [u8]),
+    /// A tiny collection.
+    Inline(Inline<'a>),
     /// Anything else.
     Value(Value),
 }
@@ -31,14 +33,16 @@ impl<'a> NewValue<'a> {
 
     /// Picks the form for an existing value, moving it out unless it can be stored inline.
     pub(crate) fn of(value: &'a mut Value) -> Self {
-        if !matches!(value, Value::String(string) if string.stored_len() <= INLINE_BYTES_MAX) {
+        if !matches!(value, Value::String(string) if string.stored_len() <= INLINE_BYTES_MAX)
+            && Inline::of(value).is_none()
+        {
             return Self::Value(std::mem::replace(value, Value::String(StringValue::Int(0))));
         }
-        match value {
+        match &*value {
             Value::String(StringValue::Int(number)) => Self::Int(*number),
             Value::String(StringValue::Embstr(bytes)) => Self::Text(bytes, TextForm::Embstr),
             Value::String(StringValue::Raw(bytes)) => Self::Text(bytes, TextForm::Raw),
-            _ => Self::Int(0),
+            other => Inline::of(other).map_or(Self::Int(0), Self::Inline),
         }
     }
 
@@ -47,11 +51,16 @@ impl<'a> NewValue<'a> {
             Self::Int(_) => FORM_INT,
             Self::Text(_, TextForm::Embstr) => FORM_EMBSTR,
             Self::Text(_, TextForm::Raw) => FORM_RAW,
+            Self::Inline(_) => FORM_INLINE,
             Self::Long(_) | Self::Value(_) => FORM_VALUE,
         }
     }
 
     pub(super) fn text_len(&self) -> usize {
-        if let Self::Text(text, _) = self { text.len() } else { 0 }
+        match self {
+            Self::Text(text, _) => text.len(),
+            Self::Inline(inline) => 1 + inline.block.len(),
+            _ => 0,
+        }
     }
 }

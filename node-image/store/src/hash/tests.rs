@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_wire::resp::reply::SHARED_BYTES_MIN;
 use proptest::prelude::*;
 
 use super::*;

@@ -1,13 +1,15 @@
 //! A run of short list elements in one block of bytes, with spare room at both ends.
 //!
 //! ```text
-//!   | room | length, element, length | ... | length, element, length | room |
+//!   | room | 0^a | element a | a^b | element b | b^0 | room |
 //! ```
 //!
-//! The length is mirrored on both sides of an element, so the run can be walked in either
-//! direction. It takes one byte below 128 and two below 16,384. Most pushes move nothing: a growing
-//! block reserves room for a few more elements, and [`Block::trim`] releases it once pushes go to
-//! another node.
+//! The byte between two elements (a *link*) is the XOR of their lengths, so one byte for each
+//! element lets the run be walked in either direction. A length counts as at most 255 there. Such
+//! a long element has its true length on both sides.
+//!
+//! Most pushes move nothing: a growing block reserves room for a few more elements, and
+//! [`Block::trim`] releases it once pushes go to another node.
 
 use std::ops::Range;
 
@@ -19,6 +21,9 @@ const START_MAX: usize = u32::MAX as usize;
 /// A block with at most this capacity does not shrink when elements are removed.
 const SHRINK_FROM_BYTES: usize = 64;
 
+/// The length of a long element, as far as links are concerned.
+const LONG: u8 = u8::MAX;
+
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Block {
@@ -28,7 +33,7 @@ pub(super) struct Block {
     count: u32,
 }
 
-/// An encoded length, in the byte order used before an element.
+/// The encoded length of a long element, in the byte order used before it.
 struct Length {
     bytes: [u8; 5],
     len: usize,
@@ -38,18 +43,20 @@ impl Length {
     fn of(length: usize) -> Self {
         let [a, b, c, d] = (length as u32).to_le_bytes();
         match length {
-            0..0x80 => Self { bytes: [a, 0, 0, 0, 0], len: 1 },
-            0x80..0x4000 => Self { bytes: [0x80 | b, a, 0, 0, 0], len: 2 },
+            0..0xff => Self { bytes: [0; 5], len: 0 },
+            0xff..0x4000 => Self { bytes: [0x80 | b, a, 0, 0, 0], len: 2 },
             _ => Self { bytes: [0xc0, a, b, c, d], len: 5 },
         }
     }
 
     /// Decodes a length from bytes read towards the element, from either side. Returns the length
     /// and the size of its encoding.
-    fn read(mut bytes: impl Iterator<Item = u8>) -> Option<(usize, usize)> {
+    fn read(code: u8, mut bytes: impl Iterator<Item = u8>) -> Option<(usize, usize)> {
+        if code != LONG {
+            return Some((usize::from(code), 0));
+        }
         let first = bytes.next()?;
         match first {
-            0..0x80 => Some((usize::from(first), 1)),
             0x80..0xc0 => Some((usize::from(first & 0x3f) << 8 | usize::from(bytes.next()?), 2)),
             _ => {
                 let four = [bytes.next()?, bytes.next()?, bytes.next()?, bytes.next()?];
@@ -59,12 +66,19 @@ impl Length {
     }
 }
 
-/// The encoded size of an element, including both lengths.
-fn entry_bytes(element: &[u8]) -> usize {
-    element.len() + 2 * Length::of(element.len()).len
+/// What an element contributes to the links on both sides.
+fn code_of(element: &[u8]) -> u8 {
+    u8::try_from(element.len()).unwrap_or(LONG)
 }
 
-fn write(entry: &mut [u8], element: &[u8]) {
+/// The encoded size of an element of this length, including one link.
+pub(super) fn entry_bytes(length: usize) -> usize {
+    1 + length + 2 * Length::of(length).len
+}
+
+fn write(entry: &mut [u8], before: u8, element: &[u8]) {
+    let Some((link, entry)) = entry.split_first_mut() else { return };
+    *link = before ^ code_of(element);
     let Length { bytes, len } = Length::of(element.len());
     let (front, rest) = entry.split_at_mut(len);
     let (middle, back) = rest.split_at_mut(element.len());
@@ -84,6 +98,13 @@ impl Block {
     /// Rebuilds a block from the output of [`Block::as_bytes`].
     pub(super) fn of(bytes: Vec<u8>, count: usize) -> Self {
         Self { bytes, start: 0, count: count as u32 }
+    }
+
+    /// Like `of`, but counts the elements.
+    pub(super) fn from_block(bytes: &[u8]) -> Self {
+        let mut elements = Iter { bytes, left: usize::MAX, before: 0, behind: 0 };
+        while elements.bytes.len() > 1 && elements.next().is_some() {}
+        Self::of(bytes.to_vec(), usize::MAX - elements.left)
     }
 
     fn start(&self) -> usize {
@@ -107,96 +128,103 @@ impl Block {
 
     /// Every element.
     pub(super) fn iter(&self) -> Iter<'_> {
-        Iter { bytes: self.as_bytes(), left: self.len() }
+        self.iter_at((0, 0), 0)
     }
 
     /// Where the only element lies in [`Block::as_bytes`].
     pub(super) fn only_element(&self) -> Option<Range<usize>> {
-        let (length, head) = Length::read(self.as_bytes().iter().copied())?;
-        (self.count == 1).then_some(head..head + length)
+        let length = self.iter().next().filter(|_| self.count == 1)?.len();
+        let head = 1 + Length::of(length).len;
+        Some(head..head + length)
     }
 
     /// The elements from an index on.
     pub(super) fn iter_from(&self, place: usize) -> Iter<'_> {
-        self.iter_at(self.offset(place), place)
+        self.iter_at(self.seek(place), place)
     }
 
-    /// Like `iter_from`, when the byte offset of that element is known.
-    fn iter_at(&self, offset: usize, place: usize) -> Iter<'_> {
-        let left = self.len().saturating_sub(place);
-        Iter { bytes: self.as_bytes().get(offset..).unwrap_or_default(), left }
+    /// Like `iter_from`, when the result of `seek` is known.
+    fn iter_at(&self, (offset, before): (usize, u8), place: usize) -> Iter<'_> {
+        let bytes = self.as_bytes().get(offset..).unwrap_or_default();
+        Iter { bytes, left: self.len().saturating_sub(place), before, behind: 0 }
     }
 
-    /// The byte offset of an element, relative to the first one.
-    fn offset(&self, place: usize) -> usize {
+    /// The offset of the link before an element, and the code of the previous element.
+    fn seek(&self, place: usize) -> (usize, u8) {
         let mut elements = self.iter();
         if place <= self.len() / 2 {
             elements.by_ref().take(place).for_each(drop);
-            self.as_bytes().len() - elements.bytes.len()
+            (self.as_bytes().len() - elements.bytes.len(), elements.before)
         } else {
             elements.by_ref().rev().take(self.len().saturating_sub(place)).for_each(drop);
-            elements.bytes.len()
+            let last = elements.bytes.split_last();
+            last.map_or((0, 0), |(link, rest)| (rest.len(), link ^ elements.behind))
+        }
+    }
+
+    /// Updates the link at an offset, after the code of the element before it has changed.
+    fn relink(&mut self, offset: usize, old: u8, new: u8) {
+        if let Some(link) = self.bytes.get_mut(self.start as usize + offset) {
+            *link ^= old ^ new;
         }
     }
 
     /// Inserts an element at an index.
     pub(super) fn insert(&mut self, place: usize, element: &[u8]) {
-        let offset = self.offset(place);
-        write(self.open_gap(offset, entry_bytes(element)), element);
+        let ((offset, before), size) = (self.seek(place), entry_bytes(element.len()));
+        let gap = self.open_gap(offset, size + usize::from(self.as_bytes().is_empty()));
+        let (entry, last_link) = gap.split_at_mut(size);
+        last_link.fill(0);
+        write(entry, before, element);
+        self.relink(offset + size, before, code_of(element));
         self.count += 1;
     }
 
     /// Takes an element out.
     pub(super) fn remove(&mut self, place: usize) -> Option<Box<[u8]>> {
-        let offset = self.offset(place);
-        let element: Box<[u8]> = self.iter_at(offset, place).next()?.into();
-        self.close_gap(offset, entry_bytes(&element));
+        let (offset, before) = self.seek(place);
+        let element: Box<[u8]> = self.iter_at((offset, before), place).next()?.into();
+        self.close_gap(offset, entry_bytes(element.len()));
+        self.relink(offset, code_of(&element), before);
         self.count -= 1;
         Some(element)
     }
 
     /// Replaces the element at an index.
     pub(super) fn set(&mut self, place: usize, element: &[u8]) {
-        let offset = self.offset(place);
-        let Some(old) = self.iter_at(offset, place).next().map(entry_bytes) else { return };
-        let new = entry_bytes(element);
-        if new == old {
-            let from = self.start() + offset;
-            write(self.bytes.get_mut(from..from + new).unwrap_or_default(), element);
-            return;
+        let (offset, before) = self.seek(place);
+        let Some(old) = self.iter_at((offset, before), place).next() else { return };
+        let (code, old, new) = (code_of(old), entry_bytes(old.len()), entry_bytes(element.len()));
+        if new != old {
+            self.close_gap(offset, old);
+            self.open_gap(offset, new);
         }
-        self.close_gap(offset, old);
-        write(self.open_gap(offset, new), element);
+        let from = self.start() + offset;
+        write(self.bytes.get_mut(from..from + new).unwrap_or_default(), before, element);
+        self.relink(offset + new, code, code_of(element));
     }
 
     /// Splits off the elements from an index on.
     pub(super) fn split_off(&mut self, place: usize) -> Self {
-        let offset = self.offset(place);
-        let tail = Self::of(
-            self.as_bytes().get(offset..).unwrap_or_default().to_vec(),
-            self.len().saturating_sub(place),
-        );
-        self.close_gap(offset, tail.bytes.len());
+        let (offset, before) = self.seek(place);
+        let rest = self.iter_at((offset, before), place);
+        let mut tail = Self::of(rest.bytes.to_vec(), rest.left);
+        let Some((last_link, gone)) = tail.bytes.split_last() else { return tail };
+        self.close_gap(offset, gone.len());
+        self.relink(offset, *last_link, before);
+        tail.relink(0, before, 0);
         self.count -= tail.count;
         tail
     }
 
     /// Keeps the elements for which `keeps` returns true. It is called in order, first to last.
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(&[u8]) -> bool) {
-        let mut kept = Vec::with_capacity(self.as_bytes().len());
-        let mut count = 0;
-        let mut elements = self.iter();
-        loop {
-            let before = elements.bytes;
-            let Some(element) = elements.next() else { break };
-            if keeps(element) {
-                let entry = before.get(..before.len() - elements.bytes.len());
-                kept.extend_from_slice(entry.unwrap_or_default());
-                count += 1;
-            }
+        let mut kept = Self::of(Vec::with_capacity(self.as_bytes().len()), 0);
+        for element in self.iter().filter(|element| keeps(element)) {
+            kept.insert(kept.len(), element);
         }
-        crate::heap::shrink(&mut kept);
-        *self = Self::of(kept, count);
+        kept.trim();
+        *self = kept;
     }
 
     /// Opens a gap of `wanted` bytes at an offset, moving the shorter side.
@@ -300,19 +328,24 @@ fn room_in_front(room: usize, grows_there: bool) -> usize {
 /// Elements of a run, from either end.
 #[derive(Clone, Debug)]
 pub(super) struct Iter<'a> {
+    /// Begins and ends with a link.
     bytes: &'a [u8],
     left: usize,
+    /// The codes of the elements on both sides of them.
+    before: u8,
+    behind: u8,
 }
 
 impl<'a> Iterator for Iter<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
-        let (length, head) = Length::read(self.bytes.iter().copied())?;
-        let element = self.bytes.get(head..head + length)?;
-        self.bytes = self.bytes.get(2 * head + length..)?;
-        self.left -= 1;
-        Some(element)
+        self.left = self.left.checked_sub(1)?;
+        let (link, rest) = self.bytes.split_first()?;
+        self.before ^= link;
+        let (length, head) = Length::read(self.before, rest.iter().copied())?;
+        self.bytes = rest.get(2 * head + length..)?;
+        rest.get(head..head + length)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -322,12 +355,13 @@ impl<'a> Iterator for Iter<'a> {
 
 impl DoubleEndedIterator for Iter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        let (length, head) = Length::read(self.bytes.iter().rev().copied())?;
-        let start = self.bytes.len().checked_sub(2 * head + length)?;
-        let element = self.bytes.get(start + head..start + head + length)?;
-        self.bytes = self.bytes.get(..start)?;
-        self.left -= 1;
-        Some(element)
+        self.left = self.left.checked_sub(1)?;
+        let (link, rest) = self.bytes.split_last()?;
+        self.behind ^= link;
+        let (length, head) = Length::read(self.behind, rest.iter().rev().copied())?;
+        let start = rest.len().checked_sub(2 * head + length)?;
+        self.bytes = rest.get(..start)?;
+        rest.get(start + head..start + head + length)
     }
 }
 
@@ -341,7 +375,7 @@ mod tests {
 
     #[test]
     fn an_element_of_any_length_is_found_from_either_side() {
-        for length in [0, 1, 127, 128, 16_383, 16_384, 70_000] {
+        for length in [0, 1, 254, 255, 256, 16_383, 16_384, 70_000] {
             let mut row = Block::default();
             let element = vec![b'x'; length];
             row.insert(0, b"before");
@@ -354,12 +388,12 @@ mod tests {
     }
 
     #[test]
-    fn short_elements_cost_two_bytes_and_what_the_allocator_adds() {
+    fn short_elements_cost_one_byte_and_what_the_allocator_adds() {
         let mut row = Block::default();
         (0..400).for_each(|n: usize| {
             row.insert(if n.is_multiple_of(3) { 0 } else { n }, b"0123456789");
         });
-        assert_eq!(row.as_bytes().len(), 400 * 12);
+        assert_eq!(row.as_bytes().len(), 400 * 11 + 1);
         assert!(row.heap_bytes() <= allocated(400 * 12 * 5 / 4), "{}", row.heap_bytes());
         row.trim();
         assert_eq!(row.heap_bytes(), allocated(400 * 12));
@@ -371,7 +405,7 @@ mod tests {
         #[test]
         fn behaves_like_a_plain_sequence(
             changes in prop::collection::vec(
-                (0_u8..7, any::<u16>(), prop::collection::vec(any::<u8>(), 0..200)), 0..120,
+                (0_u8..7, any::<u16>(), prop::collection::vec(any::<u8>(), 0..300)), 0..120,
             ),
         ) {
             let mut model: Vec<Vec<u8>> = Vec::new();

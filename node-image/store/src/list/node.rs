@@ -110,10 +110,11 @@ impl Node {
         if self.len() >= NODE_ELEMENTS_MAX || more >= plain || is_plain {
             return false;
         }
+        let bytes = self.bytes() + block::entry_bytes(more);
         match limits.list_max_listpack_size {
             // As in Redis, a size limit still applies when the limit is an element count.
-            count @ 1.. => self.len() < count as usize && self.bytes() + more <= node_bytes_max(-2),
-            size => self.bytes() + more <= node_bytes_max(size),
+            count @ 1.. => self.len() < count as usize && bytes <= node_bytes_max(-2),
+            size => bytes <= node_bytes_max(size),
         }
     }
 

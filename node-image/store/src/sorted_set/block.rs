@@ -62,6 +62,11 @@ fn read_score(bytes: &[u8], width: usize) -> Option<f64> {
 }
 
 impl Block {
+    /// The inverse of [`Block::as_bytes`].
+    pub(super) fn from_block(block: &[u8]) -> Self {
+        Self(block.to_vec().into())
+    }
+
     /// How many members it has.
     pub(super) fn len(&self) -> usize {
         self.0.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize)

@@ -134,7 +134,7 @@ fn members_that_come_in_order_fill_their_leaves() {
     let limits = limits(0);
     let mut tree = Tree::default();
     for n in 0..6_400_u32 {
-        tree.insert(Entry { score: f64::from(n), name: name(n).into() });
+        tree.insert(Entry { score: f64::from(n), name: Element::new(0, &[&name(n)], None) });
     }
     tree.check();
     assert_eq!(limits.zset_max_listpack_entries, 0);

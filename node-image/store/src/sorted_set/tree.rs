@@ -17,6 +17,7 @@
 use std::{cmp::Ordering, sync::Arc};
 
 use crate::heap::{self, Tally};
+use crate::table::Element;
 
 /// Entries of a leaf, at most.
 const LEAF_MAX: usize = 64;
@@ -31,7 +32,7 @@ const SPARSE: usize = 4;
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) score: f64,
-    pub(super) name: Arc<[u8]>,
+    pub(super) name: Element,
 }
 
 /// Orders members by score, then by name. Scores are never NaN.
@@ -41,8 +42,14 @@ pub(super) fn order(left: (f64, &[u8]), right: (f64, &[u8])) -> Ordering {
 }
 
 impl Entry {
+    /// Like [`order`], but avoids the cache miss of reading the name where the scores differ.
+    fn compare(&self, other: (f64, &[u8])) -> Ordering {
+        let by_score = self.score.partial_cmp(&other.0).unwrap_or(Ordering::Equal);
+        by_score.then_with(|| (*self.name).cmp(other.1))
+    }
+
     fn is_below(&self, other: (f64, &[u8])) -> bool {
-        order((self.score, &self.name), other) == Ordering::Less
+        self.compare(other).is_lt()
     }
 }
 
@@ -95,9 +102,7 @@ type Split = (Entry, Node);
 /// The child in which an entry is, or belongs.
 fn child_of(children: &[Child], key: (f64, &[u8])) -> usize {
     let above = children.get(1..).unwrap_or_default();
-    above.partition_point(|child| {
-        order((child.separator.score, &child.separator.name), key) != Ordering::Greater
-    })
+    above.partition_point(|child| child.separator.compare(key).is_le())
 }
 
 /// The split index of a full node: the middle, or before the last item if it grew at its end.
@@ -140,6 +145,7 @@ impl Node {
             Self::Leaf(entries) => {
                 let place =
                     entries.partition_point(|kept| kept.is_below((entry.score, &entry.name)));
+                heap::reserve_one(entries);
                 entries.insert(place, entry);
                 if entries.len() <= LEAF_MAX {
                     return None;
@@ -169,7 +175,7 @@ impl Node {
     fn remove(&mut self, key: (f64, &[u8]), bytes: &mut Tally) -> bool {
         match self {
             Self::Leaf(entries) => {
-                let found = entries.binary_search_by(|kept| order((kept.score, &kept.name), key));
+                let found = entries.binary_search_by(|kept| kept.compare(key));
                 found.map(|place| entries.remove(place)).is_ok()
             }
             Self::Inner(children) => {

@@ -78,7 +78,7 @@ fn blocks(entry: &Entry) -> impl Iterator<Item = Block> + use<> {
             Some((text.as_ptr().addr(), text.capacity())),
         ),
         Content::Value(value) => (None, value.block().map(|b| (b.as_ptr().addr(), b.len()))),
-        Content::Int(_) | Content::Text(..) => (None, None),
+        Content::Int(_) | Content::Text(..) | Content::Inline(_) => (None, None),
     };
     let own = (entry.address().addr(), entry.own_bytes());
     [Some(own), head, body].into_iter().flatten().filter_map(|(address, bytes)| {

@@ -34,7 +34,7 @@ impl Store {
             Content::Int(number) => Ok(Some(Text::Int(IntText::new(number)))),
             Content::Text(text, _) => Ok(Some(Text::Bytes(text))),
             Content::Value(Value::String(string)) => Ok(Some(string.text())),
-            Content::Value(_) => Err(NoString),
+            Content::Value(_) | Content::Inline(_) => Err(NoString),
         }
     }
 

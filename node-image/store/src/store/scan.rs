@@ -37,7 +37,7 @@ impl<'a> From<&'a Entry> for KeyView<'a> {
 }
 
 impl<'a> KeyView<'a> {
-    /// Its value; a short string is copied, a collection never.
+    /// Its value, which is copied only if it is a few hundred bytes at most.
     pub fn value(&self) -> Cow<'a, Value> {
         self.entry.value()
     }
@@ -46,6 +46,7 @@ impl<'a> KeyView<'a> {
     pub fn value_type(&self) -> ValueType {
         match self.entry.content() {
             Content::Value(value) => value.value_type(),
+            Content::Inline(inline) => inline.value_type(),
             Content::Int(_) | Content::Text(..) => ValueType::String,
         }
     }

@@ -1,6 +1,6 @@
 //! A guard for a value while a command modifies it.
 //!
-//! Large values are modified in place. A short string is stored inline with no room to grow, so it
+//! Large values are modified in place. A small value is stored inline with no room to grow, so it
 //! is modified as a copy and written back afterwards. The caller must have handled snapshots first.
 
 use std::ops::{Deref, DerefMut};
@@ -30,7 +30,7 @@ pub struct ValueMut<'a> {
 pub(super) enum Held<'a> {
     /// The value is modified in place.
     InPlace(&'a mut Value),
-    /// An inline string is modified as a copy, which is written back on drop.
+    /// An inline value is modified as a copy, which is written back on drop.
     Copied(Value, &'a mut Entry),
 }
 
@@ -56,12 +56,10 @@ impl DerefMut for ValueMut<'_> {
 
 impl Drop for ValueMut<'_> {
     fn drop(&mut self) {
+        let (before, after) = (self.census_before, Census::of(self));
+        self.totals.iter_mut().for_each(|total| total.update(before, after));
         let bytes_after = match &mut self.held {
-            Held::InPlace(value) => {
-                let (before, after) = (self.census_before, Census::of(value));
-                self.totals.iter_mut().for_each(|total| total.update(before, after));
-                value.heap_bytes()
-            }
+            Held::InPlace(value) => value.heap_bytes(),
             Held::Copied(value, entry) => {
                 entry.replace(NewValue::of(value));
                 entry.bytes()

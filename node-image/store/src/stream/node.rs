@@ -1,4 +1,4 @@
-//! A stream node: a run of entries in the format that Redis uses in memory and in RDB files.
+//! A stream node: a run of entries in the layout of RDB files.
 //!
 //! ```text
 //!   listpack: live | deleted | fields | field ... | 0 |  entry  entry ...
@@ -6,9 +6,8 @@
 //! ```
 //!
 //! The base is the node's key in its stream. An entry with the same fields as the node's first
-//! entry omits their names. Everything after the first 0 is stored in listpack form. The header,
-//! whose counters change often, is prepended when the listpack is requested. Deleting an entry only
-//! sets a flag, which changes one byte.
+//! entry omits their names. In memory, elements lack a listpack's trailing lengths, and the
+//! header's counters are fields. Deleting an entry only sets a flag, which changes one byte.
 //!
 //! Invariants: ids increase; every byte was encoded by `listpack.rs`, so decoding cannot fail. If
 //! it fails anyway, the entries end there.
@@ -16,7 +15,7 @@
 use super::id::StreamId;
 use crate::heap;
 use crate::listpack::{
-    self, Builder, Damaged, EMPTY_BYTES, Element, Elements, element_at, entry_bytes, write_entry,
+    self, Builder, Damaged, EMPTY_BYTES, Element, Elements, entry_bytes, head_of,
 };
 
 const DELETED: u8 = 1;
@@ -25,11 +24,12 @@ const SAME_FIELDS: u8 = 2;
 /// A run of entries.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Node {
-    /// The fields of the first entry, as listpack entries.
+    /// The fields of the first entry, as elements.
     fields: Box<[u8]>,
     field_count: usize,
     entries: Vec<u8>,
-    elements: usize,
+    /// The size of the fields and entries in a listpack.
+    rows_bytes: usize,
     pub(super) live: u64,
     pub(super) deleted: u64,
     pub(super) last_id: StreamId,
@@ -106,7 +106,7 @@ impl Node {
             fields: row.as_slice().into(),
             field_count,
             entries: Vec::new(),
-            elements: 0,
+            rows_bytes: elements_of(&row).map(entry_bytes).sum(),
             live: 0,
             deleted: 0,
             last_id: StreamId::MIN,
@@ -129,25 +129,22 @@ impl Node {
     pub(super) fn listpack_bytes(&self) -> usize {
         let numbers = [self.live as i64, self.deleted as i64, self.field_count as i64, 0];
         let head: usize = numbers.map(|number| entry_bytes(Element::Integer(number))).iter().sum();
-        EMPTY_BYTES + head + self.fields.len() + self.entries.len()
+        EMPTY_BYTES + head + self.rows_bytes
     }
 
-    fn head(&self) -> Builder {
-        let mut head = Builder::default();
-        let mut row = Vec::with_capacity(self.fields.len() + 32);
-        for number in [self.live as usize, self.deleted as usize, self.field_count] {
-            push_number(&mut row, number as i64);
-        }
-        row.extend_from_slice(&self.fields);
-        push_number(&mut row, 0);
-        head.push_row(&row, self.field_count + 4);
-        head
+    /// Counts the entries that were appended at an offset.
+    fn measure_from(&mut self, start: usize) {
+        let appended = elements_of(self.entries.get(start..).unwrap_or_default());
+        self.rows_bytes += appended.map(entry_bytes).sum::<usize>();
     }
 
     /// The listpack, byte for byte as Redis has it.
     pub fn listpack(&self) -> Vec<u8> {
-        let mut whole = self.head();
-        whole.push_row(&self.entries, self.elements);
+        let counts = [self.live as i64, self.deleted as i64, self.field_count as i64];
+        let head = counts.into_iter().map(Element::Integer).chain(elements_of(&self.fields));
+        let all = head.chain([Element::Integer(0)]).chain(elements_of(&self.entries));
+        let mut whole = Builder::default();
+        all.for_each(|element| whole.push_element(element));
         whole.finish()
     }
 
@@ -165,7 +162,7 @@ impl Node {
 
     /// Appends an entry; `fields` alternates fields and values.
     pub(super) fn push(&mut self, base: StreamId, id: StreamId, fields: &[&[u8]]) {
-        let same = self.has_fields(fields);
+        let (same, start) = (self.has_fields(fields), self.entries.len());
         let row = &mut self.entries;
         push_number(row, i64::from(if same { SAME_FIELDS } else { 0 }));
         push_number(row, id.ms.wrapping_sub(base.ms) as i64);
@@ -180,7 +177,7 @@ impl Node {
             2 * count + 4
         };
         push_number(row, elements as i64);
-        self.elements += elements + 1;
+        self.measure_from(start);
         self.live += 1;
         self.last_id = id;
     }
@@ -263,6 +260,7 @@ impl Node {
         if (node.live, node.deleted) != (live, deleted) || live + deleted == 0 {
             return Err(BadNode("a stream node's entry count is wrong"));
         }
+        node.measure_from(0);
         Ok(node)
     }
 
@@ -296,7 +294,6 @@ impl Node {
             return Err(BadNode("a stream entry's element count is wrong"));
         }
         push_number(row, told as i64);
-        self.elements += told + 1;
         let ms = base.ms.wrapping_add(ms as u64);
         let seq = base.seq.wrapping_add(seq as u64);
         Ok((StreamId { ms, seq }, flags & DELETED == 0))
@@ -320,6 +317,23 @@ pub(crate) struct BadNode(pub(crate) &'static str);
 impl From<Damaged> for BadNode {
     fn from(_: Damaged) -> Self {
         BadNode("a listpack is corrupt")
+    }
+}
+
+/// The element at an offset, and the offset of the next one.
+fn element_at(row: &[u8], at: usize) -> Option<(Element<'_>, usize)> {
+    listpack::decode(row.get(at..)?).map(|(element, length)| (element, at + length))
+}
+
+fn elements_of(row: &[u8]) -> impl Iterator<Item = Element<'_>> {
+    std::iter::successors(element_at(row, 0), |(_, next)| element_at(row, *next)).map(|it| it.0)
+}
+
+fn write_entry(row: &mut Vec<u8>, element: Element<'_>) {
+    let (head, head_bytes) = head_of(element);
+    row.extend(head.into_iter().take(head_bytes));
+    if let Element::Bytes(text) = element {
+        row.extend_from_slice(text);
     }
 }
 

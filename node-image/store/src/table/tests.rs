@@ -6,40 +6,45 @@ use proptest::prelude::*;
 
 use super::*;
 
-#[derive(Clone, Debug, PartialEq)]
-struct Number(u32);
+#[derive(Clone, Debug)]
+struct Number(u32, Element);
 
 impl Item for Number {
-    fn hash(&self) -> u32 {
-        self.0.wrapping_mul(0x9E37_79B1)
+    fn element(&self) -> &Element {
+        &self.1
     }
 }
+
+const SEED: HashSeed = HashSeed([1; 16]);
 
 fn insert(table: &mut Table<Number>, number: u32) {
-    if table.find(Number(number).hash(), |item| item.0 == number).is_none() {
-        table.insert(Number(number));
+    let name = number.to_le_bytes();
+    let hash = SEED.hash(&name);
+    if table.find(hash, &name).is_none() {
+        table.insert(hash, Number(number, Element::new(hash, &[&name], None)), &SEED);
     }
 }
 
-fn remove(table: &mut Table<Number>, number: u32) -> Option<Number> {
-    table.remove(Number(number).hash(), |item| item.0 == number)
+fn remove(table: &mut Table<Number>, number: u32) -> Option<u32> {
+    let name = number.to_le_bytes();
+    table.remove(SEED.hash(&name), &name).map(|item| item.0)
 }
 
 #[test]
 fn finds_what_was_inserted_while_it_grows_and_shrinks() {
     let mut table = Table::default();
-    for number in 0..10_000 {
+    for number in 0..100_000 {
         insert(&mut table, number);
     }
-    assert_eq!(table.len(), 10_000);
-    assert!(table.bucket_count() >= 2_500);
-    for number in 0..9_990 {
-        assert_eq!(remove(&mut table, number), Some(Number(number)));
+    assert_eq!(table.len(), 100_000);
+    assert!(table.bucket_count() >= 12_500);
+    for number in 0..99_990 {
+        assert_eq!(remove(&mut table, number), Some(number));
         assert_eq!(remove(&mut table, number), None);
     }
     assert!(table.bucket_count() <= 11, "it gives buckets back");
     let left: BTreeSet<u32> = table.iter().map(|item| item.0).collect();
-    assert_eq!(left, (9_990..10_000).collect());
+    assert_eq!(left, (99_990..100_000).collect());
 }
 
 #[test]
@@ -110,7 +115,7 @@ proptest! {
         loop {
             let before = cursor;
             cursor = table.scan(cursor, |item| {
-                assert!(!is_before(item.hash(), before));
+                assert!(!is_before(SEED.hash(item.name()), before));
                 seen.push(item.0);
             });
             if cursor == 0 {

@@ -1,0 +1,43 @@
+//! Copies of inline values, for callers that need a `&Value`.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use elsa::FrozenVec;
+
+use crate::entry::{Content, Entry};
+use crate::value::Value;
+
+/// The copies that may still be borrowed.
+#[derive(Default)]
+pub(super) struct Scratch {
+    last: Option<Value>,
+    /// Those that were lent through `&self`, several at a time.
+    peeked: FrozenVec<Box<Value>>,
+}
+
+impl fmt::Debug for Scratch {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Scratch").finish_non_exhaustive()
+    }
+}
+
+impl Scratch {
+    /// An entry's value. Frees the earlier copies.
+    pub(super) fn value<'a>(&'a mut self, entry: &'a Entry) -> &'a Value {
+        self.peeked = FrozenVec::new();
+        match entry.value() {
+            Cow::Borrowed(value) => value,
+            Cow::Owned(value) => self.last.insert(value),
+        }
+    }
+
+    /// An entry's value, unless it is a string.
+    pub(super) fn collection<'a>(&'a self, entry: &'a Entry) -> Option<&'a Value> {
+        match entry.content() {
+            Content::Inline(inline) => Some(self.peeked.push_get(Box::new(inline.to_value()))),
+            Content::Int(_) | Content::Text(..) | Content::Value(Value::String(_)) => None,
+            Content::Value(value) => Some(value),
+        }
+    }
+}
