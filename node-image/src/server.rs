@@ -32,7 +32,7 @@ use crate::engine::dispatch::{self, write_lease};
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
-use crate::engine::{cluster, durability, migration, replication, shutdown};
+use crate::engine::{cluster, durability, migration, replication, shutdown, time_budget};
 use crate::messages::ToCore;
 use crate::net::tokens::{CLIENT_TOKENS, LISTENERS, REPLICATION_TOKENS};
 
@@ -155,6 +155,9 @@ impl EventLoop {
         let now_ms = unix_ms() as i64;
         let due_ms = core.blocked.next_deadline_ms().unwrap_or(i64::MAX).min(self.next_tick_ms);
         let due_ms = due_ms.min(migration::look_again_ms(core)).min(core.memory.defrag.due_ms());
+        let retry_ms =
+            if snapshot::waits_for_time(core) { now_ms + time_budget::RETRY_MS } else { i64::MAX };
+        let due_ms = due_ms.min(retry_ms);
         let left = u64::try_from(due_ms.saturating_sub(now_ms)).unwrap_or(0);
         Duration::from_millis(left.min(wait_ms.unwrap_or(u64::MAX)).min(1000))
     }

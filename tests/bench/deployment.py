@@ -46,7 +46,8 @@ def start(program: str, root: Path, port: int, shape: str, is_cluster: bool) -> 
     home, has_tls = root / str(port), shape == "tls+acl"
     home.mkdir()
     options = f"--bind 127.0.0.1 --dir {home} --unixsocket {home}/socket --logfile {home}/log"
-    options += " --repl-diskless-sync-delay 0" + " --cluster-enabled yes" * is_cluster
+    options += " --repl-diskless-sync-delay 0 --enable-debug-command local"
+    options += " --cluster-enabled yes" * is_cluster
     if shape != "bare":
         options += " --appendonly yes --auto-aof-rewrite-percentage 0"
     if has_tls:

@@ -30,7 +30,7 @@ use crate::engine::acl::{self, mounted};
 use crate::engine::clients::unix_socket::{listen_unix, serve_unix};
 use crate::engine::core::{Core, Parts};
 use crate::engine::persistence::boot::BootError;
-use crate::engine::{oom_score, persistence, time_budget};
+use crate::engine::{oom_score, persistence};
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox};
 use crate::net::listen::{listen, listen_at, listen_external, listen_secured, read_port};
@@ -183,7 +183,6 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     config.check_durability().map_err(StartError::Other)?;
     open_files::fit(&mut config).map_err(StartError::Other)?;
     choose_pages(&config);
-    time_budget::count_processors();
     allocator::start(config.clone()).map_err(system("start a thread"))?;
     config.notices.log();
     let unix = listen_unix(&config).map_err(system("listen on `unixsocket`"))?;

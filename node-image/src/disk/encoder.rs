@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use holdfast_store::rdb::{Writer, WriterOptions};
 
 use super::snapshot_format::{Output, Plain};
-use crate::base::clock::thread_time;
 use crate::config::{Name, cpu_affinity};
 use crate::messages::disk::{FromDisk, SnapshotEntry};
 use crate::messages::shared::Shared;
@@ -26,11 +25,6 @@ pub use crate::compat::disk_encoder::*;
 
 /// A file is synced each time it has grown by this much, so that the last sync is short.
 const SYNC_EVERY_BYTES: usize = 8 << 20;
-
-/// When background work is throttled (`engine/time_budget.rs`), the thread sleeps this many times
-/// as long as it has worked.
-const REST_TIMES: u32 = 3;
-const REST_MAX: Duration = Duration::from_millis(5);
 
 /// The header of a snapshot.
 #[derive(Debug)]
@@ -93,7 +87,7 @@ pub enum Target {
 }
 
 enum Request {
-    Batch { entries: Vec<SnapshotEntry>, rests: bool },
+    Batch(Vec<SnapshotEntry>),
     Finish,
 }
 
@@ -132,11 +126,10 @@ impl Encoder {
         Ok(Encoder { orders, leave })
     }
 
-    /// Sends entries, answered by [`FromDisk::SnapshotPiece`]. With `rests`, the thread sleeps
-    /// afterwards to leave the CPU to others.
-    pub fn batch(&self, entries: Vec<SnapshotEntry>, rests: bool) {
+    /// Sends entries, answered by [`FromDisk::SnapshotPiece`]. The flag has no effect.
+    pub fn batch(&self, entries: Vec<SnapshotEntry>, _rests: bool) {
         // An encoder that has ended has sent its error.
-        let _ = self.orders.send(Request::Batch { entries, rests });
+        let _ = self.orders.send(Request::Batch(entries));
     }
 
     /// Signals the end of the entries. Answered by [`FromDisk::SnapshotEnded`].
@@ -244,8 +237,7 @@ fn encode(
         // The partial file is deleted when the thread ends.
         let Ok(order) = orders.recv() else { return Ok(None) };
         let is_last = matches!(order, Request::Finish);
-        let began = matches!(order, Request::Batch { rests: true, .. }).then(thread_time);
-        if let Request::Batch { entries, .. } = order {
+        if let Request::Batch(entries) = order {
             for entry in entries {
                 if db != Some(entry.db) {
                     let sizes = head.sizes.get(entry.db as usize).copied().unwrap_or_default();
@@ -267,9 +259,6 @@ fn encode(
         sink.tell(bytes, false);
         if is_last {
             return Ok(Some(sink.total_bytes));
-        }
-        if let Some(began) = began {
-            std::thread::sleep((thread_time().saturating_sub(began) * REST_TIMES).min(REST_MAX));
         }
     }
 }

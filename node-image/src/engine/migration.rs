@@ -60,6 +60,7 @@ use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
 use crate::engine::stats::latency::Stopwatch;
+use crate::engine::time_budget;
 use crate::messages::bus::{Asker, ToBus};
 use crate::messages::migration::{KeyRequest, flow_control};
 use crate::messages::reply::CommandError;
@@ -140,7 +141,7 @@ pub(crate) fn on_order(core: &mut Core, order: KeyRequest) {
 /// or because the rate limit and the time budget allow more work.
 pub(crate) fn look_again_ms(core: &Core) -> i64 {
     if core.migrations.exports.waits_for_time() || core.migrations.lost.waits_for_time() {
-        return core.now_ms + rate_limit::LOOK_MS;
+        return core.now_ms + time_budget::RETRY_MS;
     }
     let may_wait = core.migrations.exports.is_any() && !core.paused.is_empty();
     if may_wait { core.now_ms + flow_control::WAIT_MS } else { i64::MAX }
@@ -156,7 +157,7 @@ pub(crate) fn on_turn(core: &mut Core, watch: &Stopwatch) {
     if lost_slots::may_go_on(core) {
         lost_slots::on_turn(core, watch.elapsed());
     }
-    import::on_turn(core);
+    import::on_turn(core, watch);
     if !core.routing.transit.leaving.is_empty() {
         // A replica that connects while slots may be claimed must be told immediately.
         announcements::tell(core);

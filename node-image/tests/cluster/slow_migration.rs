@@ -93,18 +93,17 @@ fn a_stream_is_resumed_behind_what_has_run_and_not_at_all_behind_half_a_feed() {
 }
 
 #[test]
-fn a_target_with_few_processors_asks_for_a_gentle_pace_for_as_long_as_it_has_clients() {
+fn a_target_throttles_its_source_only_while_clients_need_the_time() {
     let cluster = Cluster::create(3, 0, &[]);
     let (source, target) = (cluster.nodes[0].id(), &cluster.nodes[2]);
     let (mut link, mut client) = (target.open(), target.open());
     assert_eq!(link.text(&format!("HOLDFAST TAKEIN {source} 0 4000 JOB {}", "a".repeat(40))), "OK");
-    let stream = "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n";
-    let mut feed = || text(&link.request(&["HOLDFAST", "FEED", stream]).unwrap());
-    let has_few = std::thread::available_parallelism().unwrap().get() <= 2;
-    until("its link is no client to it", || (feed() == "OK").then_some(()));
+    let stream = "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n".repeat(500);
+    let mut feed = || text(&link.request(&["HOLDFAST", "FEED", &stream]).unwrap());
+    until("its link is no client to it", || (0..20).all(|_| feed() == "OK").then_some(()));
     until("it has noticed its client", || {
-        assert_eq!(client.text("PING"), "PONG");
-        (feed() == if has_few { "GENTLY" } else { "OK" }).then_some(())
+        client.request(&["EVAL", "for i = 1, 1e6 do end", "0"]).unwrap();
+        (0..50).any(|_| feed() == "GENTLY").then_some(())
     });
     until("the client has fallen silent", || (feed() == "OK").then_some(()));
 }

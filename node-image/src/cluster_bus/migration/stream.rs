@@ -26,12 +26,13 @@ use crate::net::peer::{Peer, PeerError};
 const FEED_BYTES: usize = 32 * 1024;
 const AHEAD: usize = 4;
 
-/// A target's reply to FEED, instead of OK, when full speed would slow down its clients
+/// A target's reply to FEED, instead of OK, while imports have used up their time
 /// (`engine/time_budget.rs`).
 pub(crate) const GENTLY: &str = "GENTLY";
 
-/// Maximum keys in flight to such a target.
+/// Maximum keys in flight to such a target, and the pause before the next ones.
 const GENTLE_KEYS: u64 = 64;
+const GENTLE_PAUSE: Duration = Duration::from_millis(1);
 
 /// Reply timeout. The target may be running a slow command of its own.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
@@ -130,6 +131,9 @@ impl<'a> MigrationStream<'a> {
         if sent + self.weight.keys >= GENTLE_KEYS {
             self.flush()?;
             self.hear_all()?;
+            if self.flow.may_dawdle() {
+                std::thread::sleep(GENTLE_PAUSE);
+            }
         }
         Ok(())
     }

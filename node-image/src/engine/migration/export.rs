@@ -19,7 +19,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
@@ -33,7 +32,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
-use crate::engine::time_budget::TimeBudget;
+use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
 use crate::messages::migration::{ExportChunk, Libraries};
@@ -48,8 +47,6 @@ const LARGE_BYTES: usize = 16 << 10;
 
 /// Steps of the snapshot scan between two checks of the clock.
 const STEPS: usize = 32;
-/// The scan's time budget in a turn in which no client waits for a reply.
-const WALK_IDLE: Duration = Duration::from_micros(100);
 
 /// One slot export.
 #[derive(Debug)]
@@ -127,7 +124,7 @@ impl Exports {
     }
 
     pub(super) fn waits_for_time(&self) -> bool {
-        let waits = |export: &Export| export.allowance.is_spent() || self.pace.has_clients();
+        let waits = |export: &Export| export.allowance.is_spent() || self.pace.is_spent();
         self.running.values().any(|export| export.cut.is_some() && waits(export))
     }
 
@@ -247,8 +244,6 @@ pub(super) fn begin(
     let cut = core.store.begin_cut(SnapshotFilter::Slots(slots.clone()));
     let seen = core.log.end();
     flow.taken(0, 0, core.now_ms);
-    // Throttled until the target says otherwise.
-    flow.is_gentle.store(true, Relaxed);
     let export = Export {
         slots,
         cut: Some(cut),
@@ -313,7 +308,7 @@ fn spoil(core: &mut Core, job: u64, reason: &'static str) {
 /// True if some snapshot scan can continue immediately.
 pub(super) fn wants_turn(core: &Core) -> bool {
     let exports = core.migrations.exports.running.values();
-    !core.migrations.exports.pace.has_clients()
+    !core.migrations.exports.pace.is_spent()
         && exports.filter(|export| export.cut.is_some()).any(may_walk)
 }
 
@@ -327,11 +322,8 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     if core.migrations.exports.running.is_empty() {
         return;
     }
-    let mut pace = std::mem::take(&mut core.migrations.exports.pace);
-    let mut running = core.migrations.exports.running.values();
-    pace.spares_another = running.any(|export| export.flow.is_gentle.load(Relaxed));
-    let until = Instant::now() + pace.gentle_slice(core, turn_took, WALK_IDLE);
-    core.migrations.exports.pace = pace;
+    let served = time_budget::served(core, turn_took);
+    let slice = core.migrations.exports.pace.slice(Instant::now(), served);
     let rate = rate_limit::configured(core);
     for export in core.migrations.exports.running.values_mut() {
         export.allowance.refill(rate, core.now_ms);
@@ -339,7 +331,9 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     let jobs: Vec<u64> = core.migrations.exports.running.keys().copied().collect();
     for job in jobs {
         follow(core, job);
-        while Instant::now() < until && walk(core, job) {}
+        let began = Instant::now();
+        while began.elapsed() < slice && walk(core, job) {}
+        core.migrations.exports.pace.spend(began.elapsed());
     }
 }
 

@@ -13,7 +13,7 @@
 //! the slots are hidden: clients are redirected to the owner, and counts and scans skip them. Their
 //! keys do not expire here, because the source may still extend them.
 //!
-//! FEED replies GENTLY instead of OK to throttle the source while local clients would be affected.
+//! FEED replies GENTLY instead of OK to throttle the source while imports exceed their time.
 //!
 //! An attempt survives the loss of its connection for a few seconds. If it ends without a claim in
 //! progress, the imported keys are deleted in steps, and *strays* in nodes.conf records that across
@@ -22,7 +22,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_cluster::slot_handoff::{TargetState, Verdict};
 use holdfast_cluster::{ClusterCommand, CommandFacts, SlotMap, TransitChange};
@@ -33,11 +33,12 @@ use holdfast_wire::slot::SlotSet;
 
 use super::{announcements, lost_slots};
 use crate::cluster_bus::migration::stream::{GENTLY, RESUME_FOR, StreamPosition};
-use crate::engine::clients::{ClientId, ClientKind};
+use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::Stream;
 use crate::engine::persistence;
-use crate::engine::time_budget::has_few_processors;
+use crate::engine::stats::latency::Stopwatch;
+use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::bus::{Asker, ToBus};
 use crate::messages::migration::progress::{Job, JobState};
 use crate::messages::reply::{AnswerToken, CommandError};
@@ -48,9 +49,6 @@ const SILENCE_MS: i64 = 10_000;
 
 /// How long to wait for a source to reconnect. It may notice the broken link a second later.
 const RESUME_MS: i64 = RESUME_FOR.as_millis() as i64 + 1000;
-
-/// The node counts as serving clients for this long after a reply.
-const CLIENTS_COUNT_MS: i64 = 100;
 
 const NO_IMPORT: CommandError =
     CommandError::new("ERR no slot import is in progress on this connection");
@@ -82,39 +80,42 @@ struct Import {
     place: Option<StreamPosition>,
     /// Until when it waits for another connection.
     waits_until_ms: Option<i64>,
-    /// When this node last replied to a client other than a source or a replica.
-    served_ms: i64,
 }
 
 /// All slot imports.
 #[derive(Debug, Default)]
-pub struct Imports(Vec<Import>);
+pub struct Imports {
+    running: Vec<Import>,
+    pace: TimeBudget,
+    /// The time that FEEDs have taken in this turn.
+    fed: Duration,
+}
 
 impl Imports {
     /// True for the connection of a migration's source.
     pub(crate) fn has(&self, client: ClientId) -> bool {
-        self.0.iter().any(|import| import.client == client)
+        self.running.iter().any(|import| import.client == client)
     }
 
     /// The slots.
     pub(super) fn slots(&self) -> SlotSet {
-        self.0.iter().fold(SlotSet::new(), |all, import| all.union(&import.slots))
+        self.running.iter().fold(SlotSet::new(), |all, import| all.union(&import.slots))
     }
 
     fn of(&mut self, client: ClientId) -> Option<&mut Import> {
-        self.0.iter_mut().find(|import| import.client == client && !import.is_cut_off)
+        self.running.iter_mut().find(|import| import.client == client && !import.is_cut_off)
     }
 
     /// True if a claim is in progress or about to be. The imported keys must not change then.
     pub(super) fn is_claiming(&self) -> bool {
         let claims =
             |import: &Import| import.wanted.is_some() || import.arrival != TargetState::Flowing;
-        self.0.iter().any(claims)
+        self.running.iter().any(claims)
     }
 
     /// Ends all imports on becoming a replica. The primary now decides which keys are deleted.
     pub(super) fn forget_all(&mut self) {
-        for import in self.0.drain(..) {
+        for import in self.running.drain(..) {
             import.job.ended(JobState::Failed, "this node became a replica".to_owned());
         }
     }
@@ -180,9 +181,8 @@ pub(crate) fn begin(
         is_cut_off: false,
         place: name.map(|_| StreamPosition::default()),
         waits_until_ms: None,
-        served_ms: core.now_ms,
     };
-    core.migrations.imports.0.push(import);
+    core.migrations.imports.running.push(import);
     super::hide(core);
     announcements::tell(core);
     Ok(token)
@@ -199,7 +199,7 @@ pub(crate) fn feed(
         return Err(NO_IMPORT);
     };
     import.job.received(stream.len());
-    let has_clients = core.now_ms - import.served_ms < CLIENTS_COUNT_MS;
+    let began = Instant::now();
     let slots = import.slots.clone();
     core.store.set_expiry_rule(ExpiryRule::Ignore);
     let result = run_all(core, client, &slots, stream);
@@ -207,7 +207,8 @@ pub(crate) fn feed(
     if let Some(import) = core.migrations.imports.of(client) {
         import.place = import.place.filter(|_| result.is_ok()).map(|place| place.behind(stream));
     }
-    result.map(|()| if has_clients && has_few_processors() { GENTLY } else { "OK" })
+    core.migrations.imports.fed += began.elapsed();
+    result.map(|()| if core.migrations.imports.pace.is_spent() { GENTLY } else { "OK" })
 }
 
 /// RESUME: returns the position in the stream, and closes the previous connection.
@@ -218,7 +219,8 @@ pub(crate) fn resume(
 ) -> Result<StreamPosition, CommandError> {
     let imports = &mut core.migrations.imports;
     let is_free = imports.of(client).is_none();
-    let named = imports.0.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
+    let named =
+        imports.running.iter_mut().find(|import| is_free && import.job.name.as_bytes() == job);
     let Some((place, import)) = named.and_then(|import| Some((import.place?, import))) else {
         return Err(CommandError::new("ERR no such migration to resume"));
     };
@@ -277,16 +279,19 @@ pub(crate) fn take(
 }
 
 /// At the end of a turn, makes the claims whose data is as safe as an acknowledged write.
-pub(super) fn on_turn(core: &mut Core) {
-    if core.migrations.imports.0.is_empty() {
+pub(super) fn on_turn(core: &mut Core, watch: &Stopwatch) {
+    if core.migrations.imports.running.is_empty() {
         return;
     }
-    note_clients(core);
+    let fed = std::mem::take(&mut core.migrations.imports.fed);
+    let served = time_budget::served(core, watch.elapsed().saturating_sub(fed));
+    core.migrations.imports.pace.spend(fed);
+    core.migrations.imports.pace.slice(Instant::now(), served);
     let released = core.safe_offset();
     if persistence::owes_base(core) || migration_held_at(&core.shared) == 3 {
         return;
     }
-    for import in &mut core.migrations.imports.0 {
+    for import in &mut core.migrations.imports.running {
         let Some((_, epoch_max, offset)) = import.wanted else { continue };
         if offset > released || !import.arrival.take() {
             continue;
@@ -303,24 +308,13 @@ pub(super) fn on_turn(core: &mut Core) {
     }
 }
 
-fn note_clients(core: &mut Core) {
-    let imports = &mut core.migrations.imports.0;
-    let is_client = |id: &ClientId| {
-        imports.iter().all(|import| import.client != *id)
-            && core.clients.get(*id).is_some_and(|client| client.kind != ClientKind::Replica)
-    };
-    if core.to_flush.iter().any(is_client) {
-        imports.iter_mut().for_each(|import| import.served_ms = core.now_ms);
-    }
-}
-
 /// The cluster's answer to a claim.
 pub(super) fn on_claimed(core: &mut Core, client: ClientId, result: Result<(), String>) {
     if result.is_ok() {
         // The source's snapshot no longer counts for these keys, and may be deleted with its shard.
         persistence::save_soon(core);
     }
-    let imports = &mut core.migrations.imports.0;
+    let imports = &mut core.migrations.imports.running;
     // The new slot map may have arrived first, and the source has then been answered.
     let Some(import) = imports.iter_mut().find(|import| import.client == client) else { return };
     let token = import.wanted.take().map(|(token, ..)| token);
@@ -362,21 +356,21 @@ pub(super) fn before_routing(core: &mut Core, map: &SlotMap) {
         let comes = |slot| map.importing_from(slot).is_some() || is_mine(slot);
         import.arrival == TargetState::Flowing && import.slots.iter().any(comes)
     };
-    if core.migrations.imports.0.iter().any(is_overtaken) {
+    if core.migrations.imports.running.iter().any(is_overtaken) {
         drop_where(core, "some of the slots are being imported with SETSLOT", is_overtaken);
     }
 }
 
 /// Called after the slot map has changed.
 pub(super) fn on_routing(core: &mut Core) {
-    if core.migrations.imports.0.is_empty() {
+    if core.migrations.imports.running.is_empty() {
         return;
     }
     let mine = core.routing.slots_of(core.routing.my_id);
-    let imports = std::mem::take(&mut core.migrations.imports.0);
+    let imports = std::mem::take(&mut core.migrations.imports.running);
     let (done, left): (Vec<_>, Vec<_>) =
         imports.into_iter().partition(|import| import.slots.is_subset(&mine));
-    core.migrations.imports.0 = left;
+    core.migrations.imports.running = left;
     for import in done {
         tracing::info!("Imported {} slots from {}.", import.slots.len(), import.source);
         count(core, &import);
@@ -402,18 +396,18 @@ fn count(core: &Core, import: &Import) {
 
 /// Closes the connections of silent sources, and updates the counts of imported keys.
 pub(super) fn cron(core: &mut Core) {
-    core.migrations.imports.0.iter().for_each(|import| count(core, import));
+    core.migrations.imports.running.iter().for_each(|import| count(core, import));
     let silent = |id: &ClientId| {
         core.clients.get(*id).is_some_and(|client| core.now_ms - client.active_ms > SILENCE_MS)
     };
-    let flowing = core.migrations.imports.0.iter().filter(|i| i.wanted.is_none());
+    let flowing = core.migrations.imports.running.iter().filter(|i| i.wanted.is_none());
     let gone: Vec<ClientId> = flowing.map(|import| import.client).filter(silent).collect();
     for client in gone {
         core.close(client);
     }
     let now_ms = core.now_ms;
     let is_over = |import: &Import| import.waits_until_ms.is_some_and(|until| until < now_ms);
-    if core.migrations.imports.0.iter().any(is_over) {
+    if core.migrations.imports.running.iter().any(is_over) {
         tracing::warn!("A slot migration was interrupted, and its source did not reconnect.");
         drop_where(core, SOURCE_LEFT, is_over);
     }
@@ -426,9 +420,9 @@ pub(super) fn before_flush(core: &mut Core) {
 
 /// Ends the matching attempts and deletes the keys that they imported.
 fn drop_where(core: &mut Core, reason: &str, ends: impl Fn(&Import) -> bool) {
-    let imports = std::mem::take(&mut core.migrations.imports.0);
+    let imports = std::mem::take(&mut core.migrations.imports.running);
     let (over, left): (Vec<_>, Vec<_>) = imports.into_iter().partition(ends);
-    core.migrations.imports.0 = left;
+    core.migrations.imports.running = left;
     for import in over {
         import.job.ended(JobState::Failed, reason.to_owned());
         lost_slots::lose(core, &import.slots);

@@ -16,10 +16,8 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
 use super::rate_limit::{self, Allowance, ENTRY_BYTES};
 use crate::engine::core::Core;
-use crate::engine::time_budget::{TimeBudget, has_few_processors};
+use crate::engine::time_budget::{self, TimeBudget};
 
-/// Time for deleting in a turn in which nobody waits for a reply.
-const IDLE_BUDGET: Duration = Duration::from_micros(500);
 /// Time for deleting at shutdown.
 const FINISH_BUDGET: Duration = Duration::from_secs(1);
 /// Keys deleted between two checks of the clock.
@@ -52,10 +50,7 @@ impl LostSlots {
     }
 
     pub(super) fn waits_for_time(&self) -> bool {
-        // Throttle even without clients: deletion starts just as they move to the new owner, which
-        // may share these CPUs.
-        let rests = has_few_processors() && !self.is_awaited;
-        !self.is_empty() && (rests || self.allowance.is_spent() || self.pace.has_clients())
+        !self.is_empty() && (self.allowance.is_spent() || self.pace.is_spent())
     }
 
     /// Lifts the rate limit, because an import is waiting for the deletion to finish.
@@ -148,12 +143,10 @@ pub(crate) fn before_routing(core: &mut Core, map: &SlotMap) {
 
 /// Deletes keys for one time slice, in a turn that has taken `turn_took`.
 pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
-    let mut pace = std::mem::take(&mut core.migrations.lost.pace);
-    let slice = pace.gentle_slice(core, turn_took, IDLE_BUDGET);
-    core.migrations.lost.pace = pace;
+    let (began, served) = (Instant::now(), time_budget::served(core, turn_took));
+    let slice = core.migrations.lost.pace.slice(began, served);
     let rate = if core.migrations.lost.is_awaited { 0 } else { rate_limit::configured(core) };
     core.migrations.lost.allowance.refill(rate, core.now_ms);
-    let began = Instant::now();
     // Each slice deletes some keys, or a thread preempted here might never make progress.
     while !slice.is_zero()
         && !core.migrations.lost.allowance.is_spent()
@@ -165,6 +158,7 @@ pub(crate) fn on_turn(core: &mut Core, turn_took: Duration) {
             break;
         }
     }
+    core.migrations.lost.pace.spend(began.elapsed());
 }
 
 /// When memory is short, deletes some lost keys before any served key. False if there are none.

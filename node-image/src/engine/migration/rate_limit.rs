@@ -3,10 +3,8 @@
 use crate::config::Name;
 use crate::engine::core::Core;
 
-/// Rate-limited work is retried after this interval.
-pub(super) const LOOK_MS: i64 = 4;
 /// The largest burst, as milliseconds' worth of the rate.
-const SAVED_MS_MAX: i64 = 2 * LOOK_MS;
+const SAVED_MS_MAX: i64 = 8;
 /// The transfer overhead of a key beyond its name and value.
 pub(super) const ENTRY_BYTES: usize = 64;
 
@@ -57,7 +55,7 @@ mod tests {
     #[test]
     fn the_rate_is_kept_and_a_standstill_is_not_made_up_for() {
         let mut allowance = Allowance::default();
-        let looks = (1..=1000 / LOOK_MS).map(|look| sent(&mut allowance, look * LOOK_MS));
+        let looks = (1..=250).map(|look| sent(&mut allowance, look * 4));
         assert_eq!(looks.sum::<usize>(), 1_000_100);
         assert_eq!(sent(&mut allowance, 60_000), 8100);
     }

@@ -32,8 +32,7 @@ const STEPS: usize = 512;
 const STEPS_PER_LOOK: usize = 16;
 /// A batch is closed at this size, because it keeps the values in flight allocated.
 const BATCH_BYTES: usize = 256 << 10;
-/// Time per turn for all snapshots: when idle, and when writers would soon have to wait.
-const IDLE_BUDGET: Duration = Duration::from_micros(200);
+/// Time per turn for all snapshots, when writers would soon have to wait.
 const URGENT_BUDGET: Duration = Duration::from_millis(1);
 /// Limit on the side buffer of old values. Above it, writes to keys that are not saved yet wait
 /// (`engine/dispatch/backpressure.rs`). A single command may exceed it by what it changes.
@@ -253,9 +252,8 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     let (side_bytes, snapshots) = (core.store.side_buffer_bytes(), &mut core.persistence.snapshots);
     snapshots.side_bytes_peak = snapshots.side_bytes_peak.max(side_bytes);
     let mut share = std::mem::take(&mut snapshots.share);
-    let usual = share.slice(core, watch.elapsed(), IDLE_BUDGET);
+    let usual = share.slice(began, time_budget::served(core, watch.elapsed()));
     let is_urgent = side_bytes > core.memory.allowance(SIDE_BYTES_MAX) / 2;
-    let rests = share.is_scarce() && !is_urgent;
     // A large first slice finishes a small dataset at once, however busy the thread is.
     let is_new = std::mem::take(&mut core.persistence.snapshots.has_new);
     let budget = if is_urgent || is_new { URGENT_BUDGET } else { usual };
@@ -264,12 +262,13 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     while moved && spent < budget {
         moved = false;
         for place in 0..core.persistence.snapshots.running.len() {
-            moved |= slice(core, place, rests);
+            moved |= slice(core, place);
         }
         spent = began.elapsed();
     }
     let snapshots = &mut core.persistence.snapshots;
-    (snapshots.share, snapshots.has_more) = (share, moved && !rests);
+    share.spend(spent);
+    (snapshots.share, snapshots.has_more) = (share, moved && !budget.is_zero());
     core.latency.note(Event::SnapshotSlice, core.now_ms, spent);
     core.shared.stats.longest_slice_us.max(core.latency.took(work_began, spent).as_micros() as i64);
 }
@@ -279,13 +278,18 @@ pub fn wants_turn(core: &Core) -> bool {
     core.persistence.snapshots.has_more && !core.persistence.snapshots.running.is_empty()
 }
 
+/// True if a snapshot has used up its time.
+pub(crate) fn waits_for_time(core: &Core) -> bool {
+    !core.persistence.snapshots.running.is_empty() && core.persistence.snapshots.share.is_spent()
+}
+
 /// True while the side buffer of old values exceeds its limit.
 pub fn is_crowded(core: &Core) -> bool {
     core.store.side_buffer_bytes() > core.memory.allowance(SIDE_BYTES_MAX)
 }
 
 /// One slice of one snapshot; false when it must wait.
-fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
+fn slice(core: &mut Core, place: usize) -> bool {
     let Some(running) = core.persistence.snapshots.running.get(place) else { return false };
     if matches!(running.purpose, Purpose::Sync) && replication::is_congested(core, running.run) {
         return false;
@@ -315,7 +319,7 @@ fn slice(core: &mut Core, place: usize, rests: bool) -> bool {
     let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
     if !entries.is_empty() {
         running.keys.0 += entries.len() as u64;
-        running.encoder.batch(entries, rests);
+        running.encoder.batch(entries, false);
         running.on_the_way += 1;
     }
     if progress == SnapshotProgress::Done {
