@@ -5,6 +5,7 @@
 //! connection of a migration thread.
 
 pub(crate) mod buffered;
+pub(crate) mod io_threads;
 pub mod listen;
 pub(crate) mod peer;
 pub(crate) mod relay;

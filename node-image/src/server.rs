@@ -22,7 +22,7 @@ pub(crate) mod socket;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use mio::{Events, Poll, Token};
+use mio::{Events, Poll};
 
 use crate::base::clock::unix_ms;
 use crate::engine::acl::mounted;
@@ -34,6 +34,7 @@ use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{cluster, durability, migration, replication, shutdown, time_budget};
 use crate::messages::ToCore;
+use crate::net::io_threads::Ready;
 use crate::net::tokens::{CLIENT_TOKENS, LISTENERS, REPLICATION_TOKENS};
 
 /// Bytes that one read asks for.
@@ -42,27 +43,12 @@ const READ_BYTES: usize = 64 * 1024;
 /// Bytes of large strings that one turn copies for commands waiting to modify them.
 const COPY_BYTES: usize = 2 * 1024 * 1024;
 
-/// The poll event of one socket.
-struct Ready {
-    token: Token,
-    readable: bool,
-    writable: bool,
-    /// The peer will send nothing more.
-    ends: bool,
-}
-
-impl Ready {
-    fn of(event: &mio::event::Event) -> Self {
-        let ends = event.is_read_closed() || event.is_error();
-        let readable = event.is_readable() || ends;
-        Ready { token: event.token(), readable, writable: event.is_writable(), ends }
-    }
-}
-
 /// The command thread's event loop.
 pub struct EventLoop {
     poll: Poll,
     events: Events,
+    /// The events of this turn, including those from I/O threads.
+    ready: Vec<Ready>,
     mailbox: Receiver<ToCore>,
     scratch: Box<[u8]>,
     /// A listener may have more connections than the last turn accepted.
@@ -80,6 +66,7 @@ impl EventLoop {
         EventLoop {
             poll,
             events: Events::with_capacity(1024),
+            ready: Vec::new(),
             mailbox,
             scratch: vec![0; READ_BYTES].into_boxed_slice(),
             to_accept: false,
@@ -172,6 +159,7 @@ impl EventLoop {
                     Err(error) => out.error(error.as_str()),
                 }),
                 ToCore::Mounted(change) => mounted::on_change(core, change),
+                ToCore::Io(ready) => self.ready.extend(ready),
                 ToCore::Signal { is_interrupt } => shutdown::on_signal(core, is_interrupt),
             }
             core.end_unit();
@@ -179,7 +167,9 @@ impl EventLoop {
     }
 
     fn serve_sockets(&mut self, core: &mut Core) {
-        let ready: Vec<Ready> = self.events.iter().map(Ready::of).collect();
+        let mut ready = std::mem::take(&mut self.ready);
+        // First, so that no request overtakes the EOF of the link to the primary.
+        ready.splice(..0, self.events.iter().map(Ready::of));
         self.events.clear();
         for id in std::mem::take(&mut core.to_read) {
             self.read_client(core, id, true);
@@ -187,7 +177,7 @@ impl EventLoop {
         if std::mem::take(&mut self.to_accept) {
             self.accept_all(core);
         }
-        for Ready { token, readable, writable, ends } in ready {
+        for Ready { token, readable, writable, ends } in ready.drain(..) {
             match token.0 {
                 0 => {}
                 at if LISTENERS.contains(&at) => self.accept_all(core),
@@ -211,6 +201,7 @@ impl EventLoop {
                 }
             }
         }
+        self.ready = ready;
         replication::read_some(core);
     }
 
@@ -262,6 +253,7 @@ impl EventLoop {
         Self::send_replies(core);
         core.evict_clients();
         Self::drop_closed(core);
+        core.io_threads.wake();
     }
 
     fn drop_closed(core: &mut Core) {

@@ -40,7 +40,8 @@ pub(super) fn config_map(cluster: &ValidatedCluster, cluster_id: ClusterId) -> O
 /// has applied all live settings.
 pub fn configuration(cluster: &ValidatedCluster, cluster_id: ClusterId) -> String {
     let shared = super::persistence::as_shared(cluster);
-    let text = format!("{}{}", at_start(&shared, cluster_id), in_use(cluster));
+    let text =
+        format!("{}{}{}", at_start(&shared, cluster_id), io_threads(cluster), in_use(cluster));
     format!(
         "# Rendered by the holdfast operator; edits are undone.\n# revision {}\n{text}",
         hash(&json!(text))
@@ -87,6 +88,18 @@ fn quoted(value: &str) -> String {
     let mut argument = String::new();
     push_quoted(&mut argument, value.as_bytes());
     argument
+}
+
+/// A thread for each requested CPU but one, which is left to the disk and bus threads. This is not
+/// part of the pod revision: the request is, and an operator upgrade must restart no pod.
+fn io_threads(cluster: &ValidatedCluster) -> String {
+    const THREADS_MAX: u64 = 8;
+    let request = cluster.requests.get("cpu").or(cluster.limits.get("cpu"));
+    let cpus = request.and_then(|cpu| quantity::thousandths(cpu)).unwrap_or(0) / 1000;
+    if cpus < 3 || cluster.config.at_start.contains_key("io-threads") {
+        return String::new();
+    }
+    format!("io-threads {}\n", (cpus - 1).min(THREADS_MAX.into()))
 }
 
 /// The settings that a running node applies when the file changes.

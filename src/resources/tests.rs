@@ -396,3 +396,20 @@ fn the_certificate_is_for_the_names_that_the_nodes_announce() {
     assert!(set.contains("$(POD_NAME).cache-nodes.$(POD_NAMESPACE).svc.k8s.example"));
     assert!(set.contains(&format!("\"secretName\":{}", asked["spec"]["secretName"])));
 }
+
+#[test]
+fn io_threads_follow_the_cpu_request_without_changing_the_pod_revision() {
+    for (resources, config, expected) in [
+        (json!({"requests": {"cpu": "2900m"}, "limits": {"cpu": 8}}), json!({}), ""),
+        (json!({"requests": {"cpu": 3}}), json!({}), "2"),
+        (json!({"limits": {"cpu": 64}}), json!({}), "8"),
+        (json!({"requests": {"cpu": 4}}), json!({"io-threads": 1}), "1"),
+    ] {
+        let cluster = cluster(json!({"shards": 3, "resources": resources, "config": config}));
+        let text = configuration(&cluster, cluster.new_cluster_id);
+        let counts = text.lines().filter_map(|line| line.strip_prefix("io-threads "));
+        assert_eq!(counts.collect::<String>(), expected);
+        let revised = config_map::at_start(&cluster, cluster.new_cluster_id);
+        assert_eq!(revised.contains("io-threads"), expected == "1");
+    }
+}

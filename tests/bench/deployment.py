@@ -1,6 +1,7 @@
 """Starts servers on loopback for the benchmark scripts. Needs valkey-cli, and openssl for TLS."""
 
 import contextlib
+import shlex
 import subprocess
 import time
 from collections.abc import Iterator
@@ -36,9 +37,11 @@ class Server:
             words = ["valkey-cli", "-s", str(self.home / "socket"), "--pipe"]
             subprocess.run(words, stdin=lines, check=True, capture_output=True, timeout=600)
 
-    def cpu_us(self) -> float:
+    def cpu_us(self) -> tuple[float, float]:
+        """The CPU time of all threads, and of the command thread."""
         threads = Path(f"/proc/{self.pid}/task").glob("*/schedstat")
-        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1000
+        times = {int(one.parent.name): int(one.read_text().split()[0]) / 1000 for one in threads}
+        return sum(times.values()), times[self.pid]
 
 
 @contextlib.contextmanager
@@ -56,7 +59,7 @@ def start(program: str, root: Path, port: int, shape: str, is_cluster: bool) -> 
         options += f" --tls-cert-file {root}/cert --tls-ca-cert-file {root}/ca"
     else:
         options += f" --port {port}"
-    with subprocess.Popen([program, "--save", "", *options.split()]) as process:
+    with subprocess.Popen([*shlex.split(program), "--save", "", *options.split()]) as process:
         try:
             server = Server(process.pid, port, home, has_tls)
             server.ask("ACL SETUSER app on >secret ~key:* +@all -@dangerous +config|get", "OK")
@@ -66,7 +69,7 @@ def start(program: str, root: Path, port: int, shape: str, is_cluster: bool) -> 
 
 
 def deploy(stack: contextlib.ExitStack, program: str, root: Path, port: int, shape: str) -> Server:
-    is_cluster = shape != "standalone" or "holdfast" in run(program, "--version")
+    is_cluster = shape != "standalone" or "holdfast" in run(shlex.split(program)[0], "--version")
     primary = stack.enter_context(start(program, root, port, shape, is_cluster))
     if is_cluster:
         primary.ask("CLUSTER ADDSLOTSRANGE 0 16383", "OK")

@@ -183,10 +183,11 @@ directives! {
     DisableThp "disable-thp" "" K::YesNo, "yes", Start,
         "Disable transparent huge pages, which cause latency spikes when first touched.";
     IoThreads "io-threads" "" K::Number { min: 1, max: 128 }, "1", Start,
-        "Ignored: one thread handles all commands and their I/O; add shards to use more CPUs.";
-    IoThreadsDoReads "io-threads-do-reads" "" K::YesNo, "no", Start, "Ignored: see `io-threads`.";
+        "Threads for clients: one runs commands, and the others read, write and run TLS.";
+    IoThreadsDoReads "io-threads-do-reads" "" K::YesNo, "no", Start,
+        "Ignored: I/O threads always read.";
     ServerCpulist "server_cpulist" "server-cpulist" K::Checked(kinds::processors), "", Start,
-        "CPUs for the command thread, such as `0-7:2,9`; empty means any.";
+        "CPUs for the command and I/O threads, such as `0-7:2,9`; empty means any.";
     BioCpulist "bio_cpulist" "bio-cpulist" K::Checked(kinds::processors), "", Start,
         "CPUs for the thread that writes the append-only file.";
     AofRewriteCpulist "aof_rewrite_cpulist" "aof-rewrite-cpulist" K::Checked(kinds::processors),

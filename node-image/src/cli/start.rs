@@ -227,10 +227,19 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     serve_unix(&mut core, unix).map_err(system("register the Unix socket"))?;
     oom_score::follow_role(&mut core);
     cpu_affinity::bind(&core.config, Name::ServerCpulist);
+    start_io_threads(&mut core).map_err(system("start an I/O thread"))?;
     load(&mut core, &mut event_loop)?;
     let code = core.exit_code.unwrap_or_else(|| serve(&mut core, &mut event_loop));
     remove_pid_file(&core.config);
     Ok(code)
+}
+
+/// As in Redis, `io-threads` counts the command thread, and the others inherit its CPU list.
+fn start_io_threads(core: &mut Core) -> std::io::Result<()> {
+    (1..core.config.int(Name::IoThreads)).try_for_each(|_| {
+        let to_core = core.to_core.clone();
+        core.io_threads.spawn(move |ready| to_core.send(ToCore::Io(ready)))
+    })
 }
 
 /// Serves until the node shuts down. Returns the exit code.

@@ -110,7 +110,7 @@ fn server(core: &mut Core, out: &mut String) {
          multiplexing_api:epoll\r\nprocess_id:{}\r\nrun_id:{}\r\nboot_id:{}\r\ntcp_port:{}\r\n\
          server_time_usec:{}\r\nuptime_in_seconds:{uptime_s}\r\nuptime_in_days:{}\r\nhz:{}\r\n\
          configured_hz:{}\r\nlru_clock:{}\r\nmonotonic_clock:POSIX clock_gettime\r\n\
-         process_supervised:{}\r\nio_threads_active:0\r\nexecutable:{}\r\nconfig_file:{}\r\n",
+         process_supervised:{}\r\nio_threads_active:{}\r\nexecutable:{}\r\nconfig_file:{}\r\n",
         std::env::consts::OS,
         usize::BITS,
         std::process::id(),
@@ -123,6 +123,7 @@ fn server(core: &mut Core, out: &mut String) {
         core.config.int(Name::Hz),
         lru_clock(core.now_ms),
         core.config.text(Name::Supervised),
+        u8::from(core.config.int(Name::IoThreads) > 1),
         executable.unwrap_or_default(),
         config_file.unwrap_or_default(),
     );

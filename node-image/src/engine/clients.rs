@@ -314,7 +314,7 @@ impl Client {
 
     /// True if the client connected with TLS.
     pub fn is_secured(&self) -> bool {
-        matches!(self.socket, Some(Socket::Secured(_)))
+        self.socket.as_ref().is_some_and(Socket::is_secured)
     }
 
     /// The listener that it connected to.

@@ -50,6 +50,7 @@ use crate::messages::bus::ToBus;
 use crate::messages::reply::AnswerToken;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore};
+use crate::net::io_threads::IoThreads;
 use crate::net::resolver;
 
 /// The command thread's state. Fields are shared across modules; "owner" names the one in charge.
@@ -96,6 +97,7 @@ pub struct Core {
     pub shutdown: shutdown::Shutdown,
     /// The mode that clients see, and relayed connections (owner: standalone).
     pub(crate) standalone: standalone::Standalone,
+    pub(crate) io_threads: IoThreads,
     /// The Lua interpreter and its cached scripts (owner: scripts).
     pub scripts: scripting::Scripts,
     /// Libraries of functions (owner: functions).
@@ -223,6 +225,7 @@ impl Core {
             migrations: migration::Migrations::default(),
             shutdown: shutdown::Shutdown::default(),
             standalone: standalone::Standalone::default(),
+            io_threads: IoThreads::default(),
             scripts: scripting::Scripts::default(),
             functions: functions::Functions::default(),
             listeners: Vec::new(),

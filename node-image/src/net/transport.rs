@@ -25,6 +25,8 @@ use mio::{Interest, Registry, Token};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
+use super::io_threads::Channel;
+
 /// Maximum bytes that a TLS session accepts per write.
 const WRITE_BYTES_MAX: usize = 64 * 1024;
 /// Bounds on the bytes of TLS records per read.
@@ -45,6 +47,8 @@ pub enum Socket {
     Local(UnixStream),
     /// Secured by TLS.
     Secured(Box<Secured>),
+    /// A client connection that an I/O thread serves and polls.
+    Threaded(Box<Channel>),
 }
 
 /// A connection with a TLS session over it.
@@ -96,17 +100,26 @@ impl Socket {
     fn tcp(&self) -> Option<&TcpStream> {
         match self {
             Self::Plain(socket) => Some(socket),
-            Self::Local(_) => None,
+            Self::Local(_) | Self::Threaded(_) => None,
             Self::Secured(secured) => Some(&secured.socket),
         }
     }
 
-    fn source(&mut self) -> &mut dyn Source {
+    fn source(&mut self) -> Option<&mut dyn Source> {
         match self {
-            Self::Plain(socket) => socket,
-            Self::Local(socket) => socket,
-            Self::Secured(secured) => &mut secured.socket,
+            Self::Plain(socket) => Some(socket),
+            Self::Local(socket) => Some(socket),
+            Self::Secured(secured) => Some(&mut secured.socket),
+            Self::Threaded(_) => None,
         }
+    }
+
+    pub(crate) fn is_secured(&self) -> bool {
+        self.channel().map_or(matches!(self, Self::Secured(_)), |channel| channel.is_secured)
+    }
+
+    pub(crate) fn channel(&self) -> Option<&Channel> {
+        if let Self::Threaded(channel) = self { Some(channel) } else { None }
     }
 
     /// True when a read of `count` bytes into room for `room` shows that the kernel has no more.
@@ -119,6 +132,7 @@ impl Socket {
         match self {
             Self::Plain(_) | Self::Local(_) => false,
             Self::Secured(secured) => secured.session.wants_write(),
+            Self::Threaded(channel) => channel.holds_back(),
         }
     }
 
@@ -127,11 +141,18 @@ impl Socket {
         match self {
             Self::Plain(_) | Self::Local(_) => Ok(()),
             Self::Secured(secured) => secured.push(),
+            Self::Threaded(channel) => channel.bypass(|_| Ok(0)).map(drop),
         }
     }
 
     /// Sends a TLS `close_notify`, on a best-effort basis.
     pub fn say_goodbye(&mut self) {
+        if let Self::Threaded(channel) = self {
+            let _ = channel.bypass(|socket| {
+                socket.say_goodbye();
+                Ok(0)
+            });
+        }
         if let Self::Secured(secured) = self {
             secured.session.send_close_notify();
             if let Err(error) = secured.push() {
@@ -142,12 +163,18 @@ impl Socket {
 
     /// True until the TLS handshake has finished.
     pub fn is_opening(&self) -> bool {
+        if let Self::Threaded(channel) = self {
+            return channel.is_secured && channel.with_socket(|socket| socket.is_opening());
+        }
         matches!(self, Self::Secured(secured) if secured.session.is_handshaking())
     }
 
     /// The certificate that the peer presented, if any. It is returned only once, after the
     /// handshake.
     pub fn take_certificate(&mut self) -> Option<Vec<u8>> {
+        if let Self::Threaded(channel) = self {
+            return channel.with_socket(Self::take_certificate);
+        }
         let Self::Secured(secured) = self else { return None };
         if secured.certificate_taken || secured.session.is_handshaking() {
             return None;
@@ -160,7 +187,7 @@ impl Socket {
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
         match self {
             Self::Local(socket) => socket.take_error(),
-            Self::Plain(_) | Self::Secured(_) => self.tcp().map_or(Ok(None), TcpStream::take_error),
+            _ => self.tcp().map_or(Ok(None), TcpStream::take_error),
         }
     }
 
@@ -269,6 +296,7 @@ impl Read for Socket {
             Self::Plain(socket) => socket.read(buffer),
             Self::Local(socket) => socket.read(buffer),
             Self::Secured(secured) => secured.read(buffer),
+            Self::Threaded(channel) => channel.read(buffer),
         }
     }
 }
@@ -279,6 +307,7 @@ impl Write for Socket {
             Self::Plain(socket) => socket.write(bytes),
             Self::Local(socket) => socket.write(bytes),
             Self::Secured(secured) => secured.write(&[IoSlice::new(bytes)]),
+            Self::Threaded(channel) => channel.write(&[IoSlice::new(bytes)]),
         }
     }
 
@@ -287,6 +316,7 @@ impl Write for Socket {
             Self::Plain(socket) => socket.write_vectored(slices),
             Self::Local(socket) => socket.write_vectored(slices),
             Self::Secured(secured) => secured.write(slices),
+            Self::Threaded(channel) => channel.write(slices),
         }
     }
 
@@ -297,15 +327,15 @@ impl Write for Socket {
 
 impl Source for Socket {
     fn register(&mut self, registry: &Registry, token: Token, on: Interest) -> io::Result<()> {
-        self.source().register(registry, token, on)
+        self.source().map_or(Ok(()), |source| source.register(registry, token, on))
     }
 
     fn reregister(&mut self, registry: &Registry, token: Token, on: Interest) -> io::Result<()> {
-        self.source().reregister(registry, token, on)
+        self.source().map_or(Ok(()), |source| source.reregister(registry, token, on))
     }
 
     fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        self.source().deregister(registry)
+        self.source().map_or(Ok(()), |source| source.deregister(registry))
     }
 }
 
@@ -315,6 +345,7 @@ impl AsRawFd for Socket {
             Self::Plain(socket) => socket.as_raw_fd(),
             Self::Local(socket) => socket.as_raw_fd(),
             Self::Secured(secured) => secured.socket.as_raw_fd(),
+            Self::Threaded(channel) => channel.fd,
         }
     }
 }

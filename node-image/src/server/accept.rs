@@ -232,7 +232,7 @@ fn rejection(core: &Core, from: &From) -> Option<&'static str> {
     }
 }
 
-fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
+fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
     core.shared.stats.connections.add(1);
     if let Some(line) = rejection(core, from) {
         core.shared.stats.rejected_connections.add(1);
@@ -243,12 +243,17 @@ fn welcome(core: &mut Core, mut socket: Socket, from: &From, local: String) {
     let id = core.clients.add(ClientKind::Normal, None, now_ms);
     let token = Token(CLIENT_TOKENS + id.place);
     let interest = Interest::READABLE | Interest::WRITABLE;
-    if let Err(error) = core.registry.register(&mut socket, token, interest) {
-        tracing::warn!("failed to register a client socket: {error}");
-        core.clients.remove(id);
-        return;
+    let registered = core.io_threads.adopt(socket, token).and_then(|mut socket| {
+        core.registry.register(&mut socket, token, interest).map(|()| socket)
+    });
+    match registered {
+        Ok(socket) => core.clients.attach(id, socket),
+        Err(error) => {
+            tracing::warn!("failed to register a client socket: {error}");
+            core.clients.remove(id);
+            return;
+        }
     }
-    core.clients.attach(id, socket);
     if let Some(client) = core.clients.get_mut(id) {
         client.address = from.name();
         client.local_address = local;

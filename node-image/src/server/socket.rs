@@ -12,6 +12,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::persistence::held_output;
 use crate::engine::{migration, replication};
+use crate::net::transport::Socket;
 
 /// Reads of one client in one turn.
 const READS_MAX: usize = 16;
@@ -70,6 +71,24 @@ impl EventLoop {
     }
 }
 
+/// Runs `write`. Urgent bytes go to the kernel now, even if an I/O thread serves the socket.
+fn send(
+    socket: &mut Socket,
+    is_urgent: bool,
+    write: impl FnOnce(&mut Socket) -> io::Result<usize>,
+) -> io::Result<usize> {
+    if let Some(channel) = socket.channel().filter(|_| is_urgent) {
+        return channel.bypass(write);
+    }
+    let written = write(socket)?;
+    match socket.channel() {
+        Some(channel) if written > 0 => channel.submit(),
+        Some(_) => {}
+        None => socket.push()?,
+    }
+    Ok(written)
+}
+
 /// Writes the output that has been released.
 pub(super) fn flush(core: &mut Core, id: ClientId) {
     // What is over the limit is not sent, even if the kernel would take it.
@@ -77,6 +96,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
     let released = core.released_turn();
     let is_writing_turn = write_lease::is_writing_turn(core);
     let keeps_buffers = core.memory.keeps_reply_buffers;
+    let is_urgent = core.exit_code.is_some() || core.scripts.running.is_some();
     let ration = send_budget::of(core, id);
     let Some(client) = core.clients.get_mut(id) else { return };
     client.flush_queued = false;
@@ -87,10 +107,11 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         client.output.clear();
         return;
     };
-    let written = match ration {
+    let is_urgent = is_urgent || client.kind != ClientKind::Normal || client.close_after_reply;
+    let written = send(socket, is_urgent, |socket| match ration {
         Some(left) => client.output.write_to(&mut BudgetedWriter { socket, left }, released),
         None => client.output.write_to(socket, released),
-    };
+    });
     match written {
         Ok(written) => {
             if ration == Some(written) {
@@ -116,11 +137,6 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
             core.close(id);
             return;
         }
-    }
-    if let Err(error) = socket.push() {
-        tracing::debug!("failed to write to client {}: {error}", client.address);
-        core.close(id);
-        return;
     }
     if client.close_after_reply && client.output.is_empty() && !socket.holds_back() {
         core.close(id);

@@ -57,11 +57,12 @@ fn threads_keep_to_the_processors_of_their_lists() {
 }
 
 #[test]
-fn threads_that_are_wished_for_and_not_there_are_told_in_the_log() {
+fn a_directive_without_effect_is_logged() {
     // The socket's folder is missing, so that the start ends by itself.
-    let wish = ["--port", "0", "--io-threads", "4", "--unixsocket", "/no/such/folder/socket"];
+    let wish =
+        ["--port", "0", "--io-threads-do-reads", "yes", "--unixsocket", "/no/such/folder/socket"];
     let log = String::from_utf8(run_to_end(&wish).stdout).unwrap();
-    assert!(log.contains("io-threads has no effect"), "{log}");
+    assert!(log.contains("io-threads-do-reads has no effect"), "{log}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod functions;
 mod harness;
 mod input;
 mod introspection;
+mod io_threads;
 mod listening;
 mod mounted_secrets;
 mod notifications;

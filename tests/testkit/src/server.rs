@@ -54,6 +54,9 @@ impl Server {
         process.add_args(first);
         process.add_args(&["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]);
         process.add_args(&[dir]);
+        if let Ok(count) = std::env::var("HOLDFAST_IO_THREADS") {
+            process.add_args(&["--io-threads", &count]);
+        }
         Self { port, dir: dir.to_owned(), process }
     }
 

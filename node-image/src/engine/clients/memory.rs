@@ -128,6 +128,7 @@ impl Client {
             + self.taken_bytes.1
             + self.parser.held_bytes()
             + self.output.held_bytes()
+            + self.socket.as_ref().and_then(|it| Some(it.channel()?.held_bytes())).unwrap_or(0)
             + self.multi_bytes()
             + self.watching.bytes
             + self.subscriptions.bytes()

@@ -1,0 +1,148 @@
+//! I/O threads, which make the system calls and run TLS for client connections (ADR 50).
+//!
+//! ```text
+//!   kernel ── read, decrypt ──> input  ── events, once per batch ──> command thread
+//!   kernel <─ encrypt, write ── output <─ one wake-up per turn ───── command thread
+//! ```
+//!
+//! To the command thread, a [`Channel`] is an edge-triggered socket with small buffers. So the
+//! rules for reply order, held replies and client limits are the same with and without threads.
+
+mod channel;
+
+use std::collections::HashMap;
+use std::io;
+use std::mem::take;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use mio::{Events, Poll, Registry, Token, Waker};
+
+pub use channel::Channel;
+use channel::Connection;
+
+use super::transport::Socket;
+
+const WAKER: Token = Token(0);
+
+/// The poll event of one socket.
+#[derive(Debug)]
+pub struct Ready {
+    pub(crate) token: Token,
+    pub(crate) readable: bool,
+    pub(crate) writable: bool,
+    /// The peer may have closed its side, which no further event will report.
+    pub(crate) ends: bool,
+}
+
+impl Ready {
+    pub(crate) fn of(event: &mio::event::Event) -> Self {
+        let ends = event.is_read_closed() || event.is_error();
+        let readable = event.is_readable() || ends;
+        Ready { token: event.token(), readable, writable: event.is_writable(), ends }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// Connections that are new or closed, have output, or have room for input again.
+    connections: Vec<Arc<Connection>>,
+    is_asleep: bool,
+}
+
+/// The way to one thread.
+#[derive(Debug)]
+struct Worker {
+    queue: Mutex<Queue>,
+    waker: Waker,
+    registry: Registry,
+}
+
+impl Worker {
+    fn wake(&self) {
+        let mut queue = lock(&self.queue);
+        let is_needed = !queue.connections.is_empty() && take(&mut queue.is_asleep);
+        drop(queue);
+        if is_needed && let Err(error) = self.waker.wake() {
+            tracing::warn!("failed to wake an I/O thread: {error}");
+        }
+    }
+
+    fn run(&self, mut poll: Poll, report: impl Fn(Vec<Ready>)) {
+        let mut connections: HashMap<Token, Arc<Connection>> = HashMap::new();
+        let (mut events, mut submitted) = (Events::with_capacity(256), Vec::new());
+        let mut scratch = vec![0; channel::BUFFER_BYTES];
+        loop {
+            let mut queue = lock(&self.queue);
+            queue.is_asleep = queue.connections.is_empty();
+            let timeout = (!queue.is_asleep).then_some(Duration::ZERO);
+            drop(queue);
+            if let Err(error) = poll.poll(&mut events, timeout)
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                tracing::warn!("failed to wait for events: {error}");
+            }
+            lock(&self.queue).is_asleep = false;
+            let mut ready = Vec::new();
+            for event in events.iter().map(Ready::of) {
+                let Some(connection) = connections.get(&event.token) else { continue };
+                ready.extend(connection.serve(Some(&event), &mut scratch));
+            }
+            // The command thread runs these requests while the previous replies are written.
+            if !ready.is_empty() {
+                report(take(&mut ready));
+            }
+            std::mem::swap(&mut lock(&self.queue).connections, &mut submitted);
+            for connection in submitted.drain(..) {
+                ready.extend(connection.serve(None, &mut scratch));
+                if connection.is_closed() {
+                    connections.remove(&connection.key);
+                } else {
+                    connections.entry(connection.key).or_insert(connection);
+                }
+            }
+            if !ready.is_empty() {
+                report(ready);
+            }
+        }
+    }
+}
+
+/// The command thread's handle to all I/O threads. There may be none.
+#[derive(Debug, Default)]
+pub(crate) struct IoThreads {
+    workers: Vec<Arc<Worker>>,
+    adopted: usize,
+}
+
+impl IoThreads {
+    /// Starts one more thread, which runs until the process exits.
+    pub(crate) fn spawn(&mut self, report: impl Fn(Vec<Ready>) + Send + 'static) -> io::Result<()> {
+        let poll = Poll::new()?;
+        let (waker, registry) = (Waker::new(poll.registry(), WAKER)?, poll.registry().try_clone()?);
+        let worker = Arc::new(Worker { queue: Mutex::default(), waker, registry });
+        self.workers.push(Arc::clone(&worker));
+        let thread = std::thread::Builder::new().name(format!("io-{}", self.workers.len()));
+        thread.spawn(move || worker.run(poll, report)).map(drop)
+    }
+
+    /// Gives a TCP connection to the thread that has the fewest. Its events will have this token.
+    pub(crate) fn adopt(&mut self, socket: Socket, token: Token) -> io::Result<Socket> {
+        let worker = self.workers.iter().min_by_key(|worker| Arc::strong_count(worker));
+        let Some(worker) = worker.filter(|_| !matches!(socket, Socket::Local(_))) else {
+            return Ok(socket);
+        };
+        self.adopted += 1;
+        let channel = Channel::open(socket, Arc::clone(worker), Token(self.adopted), token)?;
+        Ok(Socket::Threaded(Box::new(channel)))
+    }
+
+    /// Lets the threads begin with what has been submitted.
+    pub(crate) fn wake(&self) {
+        self.workers.iter().for_each(|worker| worker.wake());
+    }
+}
