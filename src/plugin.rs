@@ -95,7 +95,7 @@ enum Command {
         #[arg(short, long, value_name = "FILE")]
         filename: Option<PathBuf>,
         /// New number of shards.
-        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=250))]
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=500))]
         shards: Option<u16>,
         /// New number of replicas per shard.
         #[arg(long, value_parser = clap::value_parser!(u8).range(0..=5))]

@@ -88,6 +88,8 @@ pub struct ValidatedCluster {
     pub databases: Option<u16>,
     /// `spec.arbiters.enabled`.
     pub arbiters: Option<bool>,
+    /// It has or will have so many shards that arbiters monitor them.
+    pub is_large: bool,
     /// The arbiters' resource requests and limits, if the spec sets them.
     pub arbiter_resources: Option<[BTreeMap<String, String>; 2]>,
     /// Image reference.
@@ -286,6 +288,8 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.clone(),
         max_memory_bytes: sizes::max_memory(spec, &limits, faults),
+        is_large: i32::from(spec.shards).max(object.status.as_ref().map_or(0, |it| it.shards))
+            >= holdfast_wire::voters::LARGE_SHARDS.into(),
         requests,
         limits,
         evict_down_to_bytes: quantity::size(annotation(object, ANNOTATION_EVICT).trim()),
@@ -357,8 +361,8 @@ fn data_loss_policy(spec: &RedisClusterSpec) -> DataLossPolicy {
 }
 
 fn check_counts(spec: &RedisClusterSpec, faults: &mut Faults) {
-    if !(1..=250).contains(&spec.shards) {
-        faults.add("spec.shards", "must be from 1 to 250");
+    if !(1..=500).contains(&spec.shards) {
+        faults.add("spec.shards", "must be from 1 to 500");
     }
     if spec.replicas_per_shard > 5 {
         faults.add("spec.replicasPerShard", "must be from 0 to 5");

@@ -125,9 +125,9 @@ pub use storage::*;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct RedisClusterSpec {
-    /// Number of shards, from 1 to 250. Each shard has one primary. A change migrates slots while
+    /// Number of shards, from 1 to 500. Each shard has one primary. A change migrates slots while
     /// the cluster keeps serving.
-    #[schemars(range(min = 1, max = 250))]
+    #[schemars(range(min = 1, max = 500))]
     pub shards: u16,
     /// Number of replicas for each primary, from 0 to 5. With 0 and no storage, losing a pod loses
     /// its data. Defaults to 1.
@@ -145,7 +145,7 @@ pub struct RedisClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub databases: Option<u16>,
-    /// Automatic failover with one or two shards.
+    /// Voters for clusters with very few or very many shards.
     #[serde(default)]
     pub arbiters: Arbiters,
     /// Container image of the nodes. A change triggers a rolling restart. Defaults to the

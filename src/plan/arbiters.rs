@@ -1,4 +1,4 @@
-//! Makes three arbiters the voters of a cluster with fewer than three shards (ADR 42).
+//! Makes three arbiters the voters of a cluster with few shards (ADR 42) or many (ADR 51).
 //!
 //! ```text
 //!   add      create the pods ──> introduce them ──> HOLDFAST VOTERS id id id
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::state::{NodeState, PeerState};
-use holdfast_wire::voters::{self, ARBITERS, VoterSet, Voters};
+use holdfast_wire::voters::{self, ARBITERS, LARGE_SHARDS, VoterSet, Voters};
 
 use super::durability::{is_indispensable, needs_voters};
 use super::topology::{self, Leader, Member, Topology};
@@ -82,13 +82,19 @@ fn too_old<'t, 'a>(context: &'t Context<'a>) -> Option<&'t Member<'a>> {
     context.topology.members.values().find(|member| member.state.voting.is_none())
 }
 
-/// They stay during a scale-out until three primaries own slots. They are created only once a node
+/// Whether this many primaries are too few to outvote a failure, or too many to probe each other.
+pub(crate) fn are_useful(shards: usize) -> bool {
+    !(3..LARGE_SHARDS.into()).contains(&shards)
+}
+
+/// During scaling, they stay until the primaries can take over. They are created only once a node
 /// has shown that the image supports them.
 fn are_desired(context: &Context<'_>) -> bool {
     let exist = context.observed.arbiter_set().is_some();
     are_enabled(context.cluster, context.observed)
         && !context.cluster.hibernate
-        && (context.cluster.shards < 3 || exist && context.topology.voters() < 3)
+        && (are_useful(context.cluster.shards.into())
+            || exist && are_useful(context.topology.voters()))
         && (exist || !context.topology.members.is_empty())
         && too_old(context).is_none()
         && !are_in_the_way(context)
@@ -112,6 +118,7 @@ pub(crate) fn data_pod_without_room(observed: &Observed) -> Option<&Obstacle> {
 /// Whether shards must not be drained yet, because too few primaries would be left to vote.
 pub(super) fn are_awaited(context: &Context<'_>) -> bool {
     are_desired(context)
+        && context.cluster.shards < 3
         && !are_skipped(context)
         && context.voting.voters.has_primaries()
         && context.topology.voters() >= 3
@@ -140,7 +147,7 @@ pub(super) fn arbiters(context: &Context<'_>, plan: &mut Plan) {
     let (is_desired, name) = (are_desired(context), arbiters_name(&cluster.name));
     if let Some(old) = too_old(context).filter(|old| old.pod.revision == context.revision)
         && cluster.arbiters == Some(true)
-        && cluster.shards < 3
+        && are_useful(cluster.shards.into())
     {
         let message = "this node version has no arbiters; update the image first, with spec.image \
                        or kubectl holdfast restart";

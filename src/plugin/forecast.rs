@@ -143,7 +143,8 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
 fn arbiters(cluster: &RedisCluster, spec: &RedisClusterSpec) -> u32 {
     let by_default = cluster.status.as_ref().is_some_and(|status| status.arbiters_by_default);
     let by_default = by_default || spec.durability.is_sync();
-    let are_of_use = spec.shards < 3 && spec.replicas_per_shard > 0;
+    let are_of_use =
+        crate::plan::arbiters::are_useful(spec.shards.into()) && spec.replicas_per_shard > 0;
     if are_of_use && spec.arbiters.enabled.unwrap_or(by_default) { ARBITERS as u32 } else { 0 }
 }
 

@@ -131,10 +131,15 @@ pub(super) fn without_data(cluster: &ValidatedCluster) -> ValidatedCluster {
 fn pod_spec(cluster: &ValidatedCluster) -> Value {
     let [requests, limits] = cluster.arbiter_resources.clone().unwrap_or_else(|| {
         let amount = |name: &str, amount: &str| (name.to_owned(), amount.to_owned());
+        let [cpu, memory, cpu_max, memory_max] = if cluster.is_large {
+            ["200m", "128Mi", "1", "512Mi"]
+        } else {
+            ["10m", "32Mi", "250m", "128Mi"]
+        };
         // A ResourceQuota may require a CPU limit.
-        let cpu = cluster.limits.contains_key("cpu").then(|| amount("cpu", "250m"));
-        let limits = cpu.into_iter().chain([amount("memory", "128Mi")]).collect();
-        [[amount("cpu", "10m"), amount("memory", "32Mi")].into(), limits]
+        let limit = cluster.limits.contains_key("cpu").then(|| amount("cpu", cpu_max));
+        let limits = limit.into_iter().chain([amount("memory", memory_max)]).collect();
+        [[amount("cpu", cpu), amount("memory", memory)].into(), limits]
     });
     let bare = ValidatedCluster { requests, limits, ..without_data(cluster) };
     let mut spec = pod::spec(&bare, None);

@@ -36,10 +36,10 @@ impl Node {
     /// Sends an UPDATE for each owner with a newer epoch of slots that the sender advertises. That
     /// owner may be the sender's own primary, whose last claim the sender may have missed.
     pub(crate) fn tell_newer_claims(&mut self, link: LinkId, header: &Header) {
+        let disputed = header.slots.difference(&self.slots.of(header.sender));
         let newer: Vec<_> = self
             .slots
-            .iter()
-            .filter(|(owner, slots)| *owner != header.sender && slots.intersects(&header.slots))
+            .overlapping(&disputed)
             .filter(|(owner, _)| self.config_epoch_of(*owner) > header.config_epoch)
             .map(|(owner, _)| owner)
             .collect();
@@ -112,8 +112,8 @@ impl Node {
         let mut lost = SlotSet::new();
         let newcomer = !self.slots.has_slots(claimer);
         let mut losers = Vec::new();
-        for (owner, slots) in self.slots.iter() {
-            if !slots.intersects(&wanted) || !self.is_newer(epoch, owner) {
+        for (owner, slots) in self.slots.overlapping(&wanted) {
+            if !self.is_newer(epoch, owner) {
                 continue;
             }
             let taken = slots.intersection(&wanted);

@@ -134,6 +134,8 @@ pub struct Config {
     pub retains_unmoved_keys: bool,
     /// `repl-ping-replica-period`, milliseconds.
     pub repl_ping_period_ms: u64,
+    /// From this many shards, the rules of `large.rs` apply. Only the simulator changes it.
+    pub large_shards: usize,
     /// A deliberate bug, used to validate the simulator's checkers.
     #[cfg(feature = "mutants")]
     pub mutant: Option<crate::mutant::Mutant>,
@@ -169,6 +171,7 @@ impl Default for Config {
             allow_replica_migration: true,
             retains_unmoved_keys: false,
             repl_ping_period_ms: 10_000,
+            large_shards: holdfast_wire::voters::LARGE_SHARDS.into(),
             #[cfg(feature = "mutants")]
             mutant: None,
         }

@@ -277,7 +277,7 @@ impl Node {
             LogLevel::Notice,
             format!("Starting a failover election for epoch {}.", self.current_epoch),
         );
-        let links = self.all_links();
+        let links = self.links_where(|id| !self.delegates() || self.is_arbiter(id));
         self.send_vote_request(reason, &links, after);
     }
 

@@ -46,6 +46,9 @@ impl Node {
     }
 
     pub(crate) fn execute(&mut self, command: ClusterCommand, facts: CommandFacts) -> Outcome {
+        // Regular pings would take long to reach every member.
+        self.has_news |= self.has_many_peers()
+            && matches!(command, ClusterCommand::AddSlots(_) | ClusterCommand::ReplicateNoOne);
         match command {
             ClusterCommand::AddSlots(_)
             | ClusterCommand::SetSlots { .. }

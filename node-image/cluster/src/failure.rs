@@ -182,7 +182,13 @@ impl Node {
             format!("Marking node {} as failing (quorum reached).", self.called(id)),
         );
         self.mark_failed(id);
-        self.broadcast_fail(id);
+        if self
+            .peers
+            .get(&id)
+            .is_some_and(|peer| !(peer.is_arbiter && self.delegates()) && self.monitors(id, peer))
+        {
+            self.broadcast_fail(id);
+        }
     }
 
     /// Broadcasts a FAIL packet for a node that the majority considers failed.
@@ -193,10 +199,14 @@ impl Node {
     }
 
     fn mark_failed(&mut self, id: NodeId) {
-        let now = self.now;
+        let (now, delegates) = (self.now, self.delegates());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if peer.failed() {
             return;
+        }
+        if delegates && peer.well() {
+            // Its silence so far was expected, and must not count toward `cluster_state`.
+            peer.heard = now;
         }
         peer.pfail = false;
         peer.fail_since = Some(now);

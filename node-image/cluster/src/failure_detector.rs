@@ -41,6 +41,7 @@
 //! - While a large cluster is forming, every node opens a connection to every other. Only the node
 //!   timeout applies during that time.
 //!
+//! Larger clusters leave probing to arbiters (`large.rs`).
 //! For what a majority of suspicions leads to, see `failure.rs`.
 
 use holdfast_wire::bus::lease::Step;
@@ -143,7 +144,7 @@ impl PeerTiming {
     }
 
     fn silence_ms(&self, awake_ms: u64) -> u64 {
-        awake_ms.saturating_sub(self.answered.unwrap_or(awake_ms))
+        awake_ms.saturating_sub(self.answered.filter(|_| self.owes).unwrap_or(awake_ms))
     }
 
     /// The timeout: at least `least_ms`. False alarms raise it no further than `most_ms`.
@@ -176,7 +177,7 @@ impl Node {
 
     /// True if this node probes the primaries.
     fn probes(&self) -> bool {
-        self.config.arbiter || self.owns_as_told()
+        self.config.arbiter || self.owns_as_told() && !self.delegates()
     }
 
     /// Probes the other voters, unless a lease request has just done so.
@@ -202,7 +203,7 @@ impl Node {
 
     /// True if there are so many voters that they are probed in rotation.
     pub(crate) fn asks_in_turns(&self) -> bool {
-        self.slots.size() > FEW + 1
+        if self.is_delegated() { self.config.arbiter } else { self.slots.size() > FEW + 1 }
     }
 
     /// Counts a new member.
@@ -213,9 +214,14 @@ impl Node {
         self.growth.members += 1;
     }
 
+    /// True if a member has joined recently.
+    pub(crate) fn is_growing(&self) -> bool {
+        self.now.since(self.growth.since) <= SETTLES_WITHIN_MS
+    }
+
     fn is_being_made(&self) -> bool {
-        self.asks_in_turns()
-            && self.now.since(self.growth.since) <= SETTLES_WITHIN_MS
+        self.slots.size() > FEW + 1
+            && self.is_growing()
             && self.growth.members * 4 > self.peers.len()
     }
 
@@ -225,12 +231,14 @@ impl Node {
         let pace_ms = self.pace_ms();
         // The extra delay lets the lease request, which has the same interval, go first.
         self.awake.next_beat = self.now.plus(pace_ms + NAP_MS - CRON_MS);
-        let mut voters = self.other_voters();
+        let is_monitor = self.config.arbiter && self.is_delegated();
+        let mut voters =
+            if is_monitor { self.slots.owners().collect() } else { self.other_voters() };
         if self.asks_in_turns() && in_turns {
             // Start after our own id, so that the nodes do not all probe the same voters.
             let behind = voters.partition_point(|id| *id < self.id);
             voters.rotate_left(behind);
-            voters.sort_by_key(|id| self.peers.get(id).map(|peer| peer.pulse.asked_at));
+            voters.sort_by_cached_key(|id| self.peers.get(id).map(|peer| peer.pulse.asked_at));
             voters.truncate(voters.len().div_ceil(TURNS));
         } else if self.asks_in_turns() {
             voters.retain(|id| !self.is_being_asked(*id));

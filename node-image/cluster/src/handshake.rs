@@ -176,7 +176,7 @@ impl Node {
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         self.forgotten.remove(&id);
         // A node with no peers need not announce the one it met: the others already know that one.
-        self.has_newcomers |= !self.peers.is_empty();
+        self.has_news |= !self.peers.is_empty();
         self.peers.insert(id, peer);
         self.note_growth();
         if let Some(entry) = self.links.get_mut(&link) {

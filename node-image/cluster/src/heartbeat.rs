@@ -143,15 +143,18 @@ impl Node {
         }
     }
 
-    /// Announces the members that joined since the last cron run.
-    pub(crate) fn tell_of_newcomers(&mut self) {
-        if std::mem::take(&mut self.has_newcomers) {
+    /// Announces the members that joined, and changes of this node, since the last cron run.
+    pub(crate) fn announce_news(&mut self) {
+        if self.has_news {
             self.broadcast_pong();
+            (self.has_news, self.announced) = (false, self.now);
         }
     }
 
     fn choose_gossip(&mut self, to: Option<NodeId>) -> Vec<Gossip> {
         let now_s = |moment: Millis| (moment.0 / 1000) as u32;
+        // More members may have joined at once than an ordinary heartbeat reports.
+        let announces = to.is_none() && self.has_news && self.peers.len() > NEWS_MAX;
         let mut news: Vec<NodeId> = Vec::new();
         let mut by_lot: Vec<NodeId> = Vec::new();
         let mut chosen: Vec<NodeId> = Vec::new();
@@ -163,7 +166,10 @@ impl Node {
             // Gossip a withdrawn suspicion too, so that it does not add up with later ones.
             let cleared =
                 |at: Millis| now_s(self.now) <= now_s(at.plus(self.config.node_timeout_ms));
-            if !peer.well() || peer.cleared.is_some_and(cleared) {
+            if !peer.well()
+                || peer.cleared.is_some_and(cleared)
+                || announces && peer.joined >= self.announced
+            {
                 chosen.push(*id);
             } else if peer.is_newcomer(self.now, NEWS_MS) {
                 news.push(*id);
@@ -171,7 +177,7 @@ impl Node {
                 by_lot.push(*id);
             }
         }
-        let wanted = 3.max((self.peers.len() + 1) / 10);
+        let wanted = self.gossip_count();
         for (mut ids, wanted) in [(news, NEWS_MAX), (by_lot, wanted)] {
             for _ in 0..wanted.min(ids.len()) {
                 let at = self.rng.below(ids.len() as u64) as usize;
@@ -203,7 +209,8 @@ impl Node {
             .peers
             .iter()
             .filter(|(id, peer)| {
-                let silent = self.now.since(peer.pong_received) > silence;
+                let silent =
+                    self.now.since(peer.pong_received) > silence && self.monitors(**id, peer);
                 waiting(peer) && (silent || self.manual.replica == Some(**id))
             })
             .map(|(id, _)| *id)
@@ -222,6 +229,7 @@ impl Node {
 
     /// Processes a member's gossip about other nodes.
     pub(crate) fn learn_gossip(&mut self, sender: NodeId, gossip: &[Gossip]) {
+        let known = self.peers.len();
         for entry in gossip {
             if entry.node == self.id {
                 continue;
@@ -231,6 +239,9 @@ impl Node {
             } else {
                 self.learn_of_new(entry);
             }
+        }
+        if self.peers.len() > known {
+            self.connect_members();
         }
     }
 
@@ -283,7 +294,6 @@ impl Node {
         self.peers.insert(entry.node, peer);
         self.note_growth();
         self.changed();
-        self.connect_members();
     }
 
     /// Processes the extensions of a member's heartbeat.

@@ -157,9 +157,12 @@ impl Node {
         }
     }
 
-    /// The other primaries that own slots, and the arbiters.
+    /// The other primaries that own slots, unless they have delegated, and the arbiters.
     pub(crate) fn other_voters(&self) -> Vec<NodeId> {
         let arbiters = self.peers.iter().filter(|(_, peer)| peer.is_arbiter).map(|(id, _)| *id);
+        if self.is_delegated() {
+            return arbiters.collect();
+        }
         self.slots.owners().filter(|id| *id != self.id).chain(arbiters).collect()
     }
 

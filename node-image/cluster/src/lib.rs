@@ -46,6 +46,7 @@ mod heartbeat;
 mod in_sync;
 mod inbox;
 mod incarnations;
+mod large;
 pub mod lease;
 mod links;
 mod manual_failover;

@@ -65,8 +65,10 @@ pub struct Node {
     pub(crate) handshakes: BTreeMap<SocketAddr, Handshake>,
     pub(crate) links: SortedMap<LinkId, Link>,
     pub(crate) links_opened: u64,
-    /// A node has joined that has not yet been announced to the others.
-    pub(crate) has_newcomers: bool,
+    /// A new member or a change of this node has not yet been announced to the others.
+    pub(crate) has_news: bool,
+    /// When such news was last broadcast.
+    pub(crate) announced: Millis,
     /// Some link may lead to an ignored incarnation of a node; see `incarnations.rs`.
     pub(crate) has_unheard_lives: bool,
     pub(crate) suspicions: Suspicions,
@@ -152,7 +154,8 @@ impl Node {
             handshakes: BTreeMap::new(),
             links: SortedMap::default(),
             links_opened: 0,
-            has_newcomers: false,
+            has_news: false,
+            announced: Millis(1),
             has_unheard_lives: false,
             suspicions: Suspicions::default(),
             forgotten: BTreeMap::new(),
@@ -225,6 +228,17 @@ impl Node {
 
     /// Processes an event and returns what the caller must do.
     pub fn handle(&mut self, now: Millis, event: Event) -> Ready {
+        self.handle_batch(now, event, [])
+    }
+
+    /// Processes several events in one turn, which saves nodes.conf and routing only once. Unless
+    /// `more` is empty, [`Node::can_batch`] must hold for all of them.
+    pub fn handle_batch(
+        &mut self,
+        now: Millis,
+        event: Event,
+        more: impl IntoIterator<Item = Event>,
+    ) -> Ready {
         self.begin_turn(now);
         if let Some(ready) = self.stay_out(&event) {
             return ready;
@@ -236,6 +250,7 @@ impl Node {
         let is_sign = matches!(&event, Event::Packet { frame, .. } if lease::is_lease(frame));
         let is_light = is_sign && self.now < self.due;
         self.dispatch(event);
+        more.into_iter().for_each(|event| self.dispatch(event));
         if self.now >= self.next_cron {
             self.next_cron = self.now.plus(CRON_MS);
             self.cron_runs += 1;
@@ -300,7 +315,7 @@ impl Node {
         self.connect_members();
         self.expire_handshakes();
         self.expire_questions();
-        self.tell_of_newcomers();
+        self.announce_news();
         self.send_periodic_pings();
         self.ask_witnesses();
         self.suspect_the_silent();

@@ -8,8 +8,8 @@
 //!   B: 0000011111000000      a claim {4,5,6} by C, when granted:  A loses 4, B loses 5 and 6
 //! ```
 //!
-//! Invariants: the bitmaps do not overlap, none is empty, and their sizes add up to `assigned`,
-//! which is read on every event. `claims.rs` decides whether a claim wins.
+//! Invariants: the bitmaps do not overlap, none is empty, `all` is their union, and `assigned` is
+//! its size, read on every event. `claims.rs` decides whether a claim wins.
 
 use holdfast_wire::id::NodeId;
 use holdfast_wire::slot::{SLOTS, Slot, SlotSet};
@@ -20,6 +20,7 @@ use crate::sorted_map::SortedMap;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ownership {
     owned: SortedMap<NodeId, SlotSet>,
+    all: SlotSet,
     assigned: u16,
 }
 
@@ -54,6 +55,15 @@ impl Ownership {
         self.owned.iter().map(|(owner, slots)| (*owner, slots))
     }
 
+    /// The owners of any of these slots, with all their slots.
+    pub(crate) fn overlapping<'a>(
+        &'a self,
+        slots: &'a SlotSet,
+    ) -> impl Iterator<Item = (NodeId, &'a SlotSet)> {
+        let is_any = self.all.intersects(slots);
+        self.iter().take_while(move |_| is_any).filter(|(_, owned)| owned.intersects(slots))
+    }
+
     /// Every owner: the nodes that vote.
     pub(crate) fn owners(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.owned.keys().copied()
@@ -76,7 +86,7 @@ impl Ownership {
 
     /// Slots that nobody owns.
     pub(crate) fn free(&self) -> SlotSet {
-        self.owned.values().fold(SlotSet::full(), |free, slots| free.difference(slots))
+        SlotSet::full().difference(&self.all)
     }
 
     /// Gives slots to a node, whoever owned them.
@@ -86,29 +96,32 @@ impl Ownership {
         }
         self.release(slots);
         self.owned.insert(to, self.of(to).union(slots));
-        self.count_assigned();
+        self.set_all(self.all.union(slots));
     }
 
-    fn count_assigned(&mut self) {
-        self.assigned = self.owned.values().map(SlotSet::len).sum();
+    fn set_all(&mut self, all: SlotSet) {
+        (self.assigned, self.all) = (all.len(), all);
     }
 
     /// Takes slots from whoever owns them.
     pub(crate) fn release(&mut self, slots: &SlotSet) {
+        if !self.all.intersects(slots) {
+            return;
+        }
         self.owned.retain(|_, owned| {
             if owned.intersects(slots) {
                 *owned = owned.difference(slots);
             }
             !owned.is_empty()
         });
-        self.count_assigned();
+        self.set_all(self.all.difference(slots));
     }
 
     /// Takes all slots from a node; true when it had some.
     pub(crate) fn clear(&mut self, node: NodeId) -> bool {
-        let had_some = self.owned.remove(&node).is_some();
-        self.count_assigned();
-        had_some
+        let Some(slots) = self.owned.remove(&node) else { return false };
+        self.set_all(self.all.difference(&slots));
+        true
     }
 }
 

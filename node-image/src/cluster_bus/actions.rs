@@ -7,8 +7,12 @@ use crate::disk::nodes_conf::ToNodesConf;
 use crate::messages::ToCore;
 use crate::messages::bus::FromBus;
 
+/// From this many links, the published view is too costly to rebuild after every event.
+const MANY_LINKS: usize = 64;
+
 impl Bus {
     pub(super) fn carry(&mut self, mut ready: Ready) {
+        let is_change = ready.persist.is_some() || ready.routing.is_some();
         let to_bystanders = self.take_for_bystanders(&mut ready);
         ready.log.iter().for_each(log);
         if let Some(RoleChange::ReplicaOf { .. }) = ready.role {
@@ -76,7 +80,8 @@ impl Bus {
             self.tell_core(FromBus::HandOver(end));
         }
         ready.answers.into_iter().for_each(|answer| self.answer_when_durable(answer));
-        self.view_is_old |= !ready.is_sign_only;
+        // Otherwise only times and counters have changed, which the sweep refreshes.
+        self.view_is_old |= is_change || !ready.is_sign_only && self.links.len() < MANY_LINKS;
     }
 
     /// During a slot transfer, clients wait until the source and both command threads know of it.

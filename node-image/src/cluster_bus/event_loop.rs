@@ -34,6 +34,9 @@ pub(super) const LISTENERS: usize = 1;
 /// Maximum mailbox messages per turn, so that sockets are not starved.
 const MESSAGES_A_TURN: usize = 512;
 
+/// Maximum events per turn of the state machine.
+const BATCH_MAX: usize = 256;
+
 /// How often the view for STATE and /metrics is rebuilt.
 pub(super) const VIEW_EVERY_MS: u64 = 50;
 
@@ -111,15 +114,23 @@ impl Bus {
     pub(super) fn work_off(&mut self) {
         loop {
             if let Some(event) = self.events.pop_front() {
-                let spoke = match &event {
+                let batch = std::iter::once(&event).chain(&self.events).take(BATCH_MAX);
+                let count =
+                    batch.clone().take_while(|event| self.node.can_batch(event)).count().max(1);
+                let link_of = |event: &Event| match event {
                     Event::Packet { link, .. } => Some(*link),
                     _ => None,
                 };
+                let spoke: Vec<_> = batch.take(count).filter_map(link_of).collect();
                 // Never backdate an event. This thread may have stalled since the turn began, and a
                 // lease that it grants must not start before it was requested.
                 self.now_ms = self.shared.clock.now_ms();
-                let ready = self.node.handle(Millis(self.now_ms), event);
-                if let Some(link) = spoke {
+                let ready = self.node.handle_batch(
+                    Millis(self.now_ms),
+                    event,
+                    self.events.drain(..count - 1),
+                );
+                for link in spoke {
                     self.links.note_member(link, &self.node);
                 }
                 self.carry(ready);
@@ -250,6 +261,7 @@ impl Bus {
         }
         if self.now_ms >= self.next_sweep_ms {
             self.next_sweep_ms = self.now_ms + SWEEP_EVERY_MS;
+            self.view_is_old = true;
             self.links.drop_strangers(self.now_ms, &self.node, &mut self.events);
             self.controls.drop_strangers(self.now_ms);
         }

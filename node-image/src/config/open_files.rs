@@ -9,6 +9,8 @@ use crate::config::{Config, Name, table};
 
 /// Descriptors reserved for other uses than clients: bus links, data files, logs and threads.
 const RESERVED: u64 = 128;
+/// Requested in addition, for a cluster of 500 shards with three replicas each.
+const BUS_LINKS: u64 = 4096;
 
 /// The limit of this process.
 fn current() -> u64 {
@@ -17,7 +19,7 @@ fn current() -> u64 {
 
 /// Raises the limit to fit `clients`, as far as the system allows. Returns how many fit.
 pub fn make_room_for(clients: u64) -> u64 {
-    let wanted = clients.saturating_add(RESERVED);
+    let wanted = clients.saturating_add(RESERVED + BUS_LINKS);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let reachable = maximum.map_or(wanted, |maximum| maximum.min(wanted));
     // A privileged process may also raise the hard limit.

@@ -90,7 +90,7 @@ impl Stream {
             match self.socket.read(&mut chunk) {
                 Ok(0) => return Err(Disconnect::Closed),
                 Ok(n) => {
-                    self.inbox.extend(chunk.iter().take(n));
+                    self.inbox.extend_from_slice(&chunk[..n]);
                     taken += n;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

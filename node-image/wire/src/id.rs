@@ -60,6 +60,7 @@ macro_rules! id {
         /// Byte order. Comparing the first eight bytes as one number almost always decides, which
         /// matters because every table of the bus is ordered by id.
         impl Ord for $name {
+            #[inline]
             fn cmp(&self, other: &Self) -> Ordering {
                 let head = |id: &Self| id.0.first_chunk().copied().map(u64::from_be_bytes);
                 head(self).cmp(&head(other)).then_with(|| self.0.cmp(&other.0))

@@ -20,6 +20,9 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::state::PeerState;
 
+/// From this many shards, arbiters spare the primaries from monitoring each other (ADR 51).
+pub const LARGE_SHARDS: u16 = 33;
+
 /// The number of arbiters in a set.
 pub const ARBITERS: usize = 3;
 

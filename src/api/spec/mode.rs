@@ -16,18 +16,20 @@ pub enum Mode {
     Standalone,
 }
 
-/// Three small pods that vote in failovers while there are fewer than three shards.
+/// Three small pods that vote in failovers while there are fewer than 3 or more than 32 shards.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Arbiters {
     /// Runs the arbiters, so that one or two shards fail over without the operator, even when a
-    /// Kubernetes node crashes or is cut off. There are none with three or more shards, or without
-    /// replicas. Defaults to `status.arbitersByDefault`, which is true for new clusters.
+    /// Kubernetes node crashes or is cut off. With more than 32 shards, they keep the traffic
+    /// between nodes low. There are none with 3 to 32 shards, or without replicas.
+    /// Defaults to `status.arbitersByDefault`, which is true for new clusters.
     /// `durability.mode: Sync` enables them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// CPU and memory of each arbiter. Defaults to requests of 10m and 32Mi and a limit of 128Mi,
-    /// and to a limit of 250m if `spec.resources` limits the CPU.
+    /// and to a limit of 250m if `spec.resources` limits the CPU. With more than 32 shards, these
+    /// are 200m, 128Mi, 512Mi and 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }

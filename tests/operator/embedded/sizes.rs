@@ -40,7 +40,7 @@ async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_cluster_converges() {
-    let shards = if is_all_asked_for() { 250 } else { 12 };
+    let shards = if is_all_asked_for() { 500 } else { 12 };
     let (mut world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
     let api = world.api.clone();
     let operator = Operator::start(world.client.clone(), &Arc::default(), home.path()).await;

@@ -21,6 +21,7 @@ pub mod network;
 mod process;
 pub mod replication;
 pub mod rng;
+pub mod scale;
 pub mod scenario;
 pub mod small_cluster;
 pub mod voter_checks;

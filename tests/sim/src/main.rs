@@ -27,6 +27,9 @@ struct Args {
     /// Simulate durable mode.
     #[arg(long, conflicts_with = "small")]
     durable: bool,
+    /// Form clusters of these sizes, and measure their bus traffic and a failover.
+    #[arg(long, num_args = 1.., value_parser = clap::value_parser!(u16).range(6..=2000))]
+    nodes: Vec<u16>,
     /// Replay one seed and print every step.
     #[arg(long)]
     seed: Option<u64>,
@@ -67,11 +70,19 @@ fn main() -> ExitCode {
     let chosen = [SCENARIOS[if args.durable { 2 } else { usize::from(args.small) }]];
     let scenarios = if args.durable || args.small { &chosen[..] } else { &SCENARIOS };
     let passed = match (args.seed, args.mutants) {
+        _ if !args.nodes.is_empty() => args.nodes.iter().all(|nodes| measure(*nodes)),
         (Some(seed), _) => replay(seed, chosen[0]),
         (None, Some(name)) => find_mutants(scenarios, &name, args.first, args.seeds, jobs),
         (None, None) => run(args.first, args.seeds, jobs, chosen[0]),
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn measure(nodes: u16) -> bool {
+    let result = holdfast_sim::scale::measure(nodes / 2);
+    let (Ok(text) | Err(text)) = &result;
+    println!("{nodes} nodes: {text}");
+    result.is_ok()
 }
 
 fn replay(seed: u64, scenario: Scenario) -> bool {

@@ -4,10 +4,13 @@
 //! server does. `delivery.rs` handles frames, and `process.rs` handles disks and restarts.
 
 use std::collections::BTreeMap;
+use std::iter::Peekable;
 use std::sync::Arc;
 
 use holdfast_cluster::command::{ClusterCommand, Reply};
-use holdfast_cluster::{CommandFacts, Config, Event, Pause, Persist, Ready, RoleChange, Token};
+use holdfast_cluster::{
+    CommandFacts, Config, Event, Node, Pause, Persist, Ready, RoleChange, Token,
+};
 
 use crate::acked_writes::Acknowledged;
 use crate::checks::Checks;
@@ -97,7 +100,11 @@ pub struct World {
 
 impl World {
     /// `hosts` hosts that never ran, at the start of time.
-    pub fn new(seed: u64, dice: SimRng, hosts: usize, config: Config) -> Self {
+    pub fn new(seed: u64, dice: SimRng, hosts: usize, mut config: Config) -> Self {
+        // The rules for large clusters must pass the same checks.
+        if seed.is_multiple_of(5) {
+            config.large_shards = 1;
+        }
         let mut world = Self {
             now: START_MS,
             hosts: (0..hosts).map(Host::new).collect(),
@@ -209,20 +216,33 @@ impl World {
         if place.life != life || place.stopped_until > self.now {
             return Ok(());
         }
-        for event in std::mem::take(&mut place.backlog) {
-            self.give(host, life, event)?;
+        let mut backlog = std::mem::take(&mut place.backlog).into_iter().peekable();
+        while let Some(event) = backlog.next() {
+            let node = self.hosts[host].node.as_ref();
+            let more = node.map_or_else(Vec::new, |node| batch_after(node, &event, &mut backlog));
+            self.give_batch(host, life, event, more)?;
         }
         Ok(())
     }
 
     /// Delivers an event to a host's node, if it is still that incarnation.
     pub fn give(&mut self, host: HostId, life: u32, event: Event) -> Result<(), String> {
+        self.give_batch(host, life, event, Vec::new())
+    }
+
+    fn give_batch(
+        &mut self,
+        host: HostId,
+        life: u32,
+        event: Event,
+        more: Vec<Event>,
+    ) -> Result<(), String> {
         let place = &mut self.hosts[host];
         if place.life != life {
             return Ok(());
         }
         if place.stopped_until > self.now {
-            place.backlog.push(event);
+            place.backlog.extend([event].into_iter().chain(more));
             return Ok(());
         }
         let now = place.local(self.now);
@@ -232,7 +252,7 @@ impl World {
             println!("{:>8} host {host} {}", self.now - START_MS, shorten(&event));
         }
         let before = self.is_small.then(|| node.voters().clone());
-        let ready = node.handle(now, event);
+        let ready = node.handle_batch(now, event, more);
         if self.durable.is_simulated {
             durable::on_ready(self, host, &ready)?;
         }
@@ -383,6 +403,16 @@ impl World {
         place.node.as_ref()?;
         place.routing.clone()
     }
+}
+
+/// Takes the events that the server would handle in one turn with `first`.
+pub(crate) fn batch_after(
+    node: &Node,
+    first: &Event,
+    rest: &mut Peekable<impl Iterator<Item = Event>>,
+) -> Vec<Event> {
+    let joins = |next: &Event| node.can_batch(first) && node.can_batch(next);
+    std::iter::from_fn(|| rest.next_if(joins)).collect()
 }
 
 fn shorten(event: &Event) -> String {

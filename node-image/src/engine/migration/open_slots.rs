@@ -99,8 +99,9 @@ pub(crate) fn report(core: &Core) -> OpenSlots {
 /// Those of these slots that have keys here but are not owned here. Strays do not count: they are
 /// copies that CLUSTER MIGRATESLOTS is importing or has left behind.
 fn misplaced(core: &Core, slots: &SlotSet) -> SlotSet {
-    let expected = core.routing.slots_of(core.routing.my_id).union(&super::strays(core));
-    slots.difference(&expected).iter().filter(|slot| core.store.slot_len(*slot) > 0).collect()
+    let (own, filled) = (core.routing.own_number(), core.store.filled_slots().intersection(slots));
+    let is_foreign = |slot: &Slot| own.is_none() || core.routing.owner_number(*slot) != own;
+    filled.difference(&super::strays(core)).iter().filter(is_foreign).collect()
 }
 
 /// A slot migration begins by emptying its slots on the target. It is refused if that would delete

@@ -59,6 +59,14 @@ pub(crate) struct Db {
     index: Option<Box<SlotIndex>>,
 }
 
+impl super::Store {
+    /// The slots that have keys in any database. Empty outside of cluster mode.
+    pub fn filled_slots(&self) -> SlotSet {
+        let indexes = self.dbs.iter().filter(|db| db.len > 0).filter_map(|db| db.index.as_ref());
+        indexes.fold(SlotSet::new(), |all, index| all.union(&index.occupied))
+    }
+}
+
 #[derive(Debug)]
 struct SlotIndex {
     occupied: SlotSet,

@@ -3,12 +3,17 @@
 //! Half of the nodes are primaries and half are replicas. There are no clients, so all CPU time and
 //! network traffic belong to the cluster bus.
 
+use std::net::SocketAddrV4;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use holdfast_testkit::{eventually, until};
+
 use crate::Failure;
+use crate::client::{connect, text};
 use crate::nodes::{Cluster, Program, Server};
 
+const CONTROL_PORT: u16 = 7001;
 const SLOTS: usize = 16_384;
 /// How long the nodes are watched at rest.
 const WATCHED: Duration = Duration::from_secs(30);
@@ -16,11 +21,9 @@ const WATCHED: Duration = Duration::from_secs(30);
 const SAID_EVERY: Duration = Duration::from_secs(10);
 /// How long they may take to know each other.
 const PATIENCE: Duration = Duration::from_mins(5);
-/// The kernel's ticks a second, in which it counts the time of processes.
-const TICKS: f64 = 100.0;
 
-/// Forms a cluster of so many nodes and prints its figures.
-pub fn run(program: &Rc<Program>, count: usize) -> Result<(), Failure> {
+/// Forms a cluster of so many nodes and prints its figures. They include the arbiters' work.
+pub fn run(program: &Rc<Program>, count: usize, has_arbiters: bool) -> Result<(), Failure> {
     let start = Instant::now();
     let say = |what: &str| {
         println!("{:<10} {:>5.1} s: {what}", program.name, start.elapsed().as_secs_f64());
@@ -64,9 +67,12 @@ pub fn run(program: &Rc<Program>, count: usize) -> Result<(), Failure> {
     for server in &cluster.servers {
         server.wait_well(PATIENCE)?;
     }
+    if has_arbiters {
+        add_arbiters(&mut cluster, program)?;
+    }
     let whole = begin.elapsed();
     say("they are whole, and watched at rest");
-    std::thread::sleep(Duration::from_secs(5));
+    std::thread::sleep(Duration::from_secs(15));
     let before = (work(&cluster)?, traffic()?, Instant::now());
     std::thread::sleep(WATCHED);
     let (seconds, nodes) = (before.2.elapsed().as_secs_f64(), count as f64);
@@ -82,16 +88,41 @@ pub fn run(program: &Rc<Program>, count: usize) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Makes three more nodes the voters, as the operator does in a large cluster.
+fn add_arbiters(cluster: &mut Cluster, program: &Program) -> Result<(), Failure> {
+    let password = cluster.dir().join("password");
+    std::fs::write(&password, "secret")?;
+    let more =
+        format!("--holdfast-arbiter yes --control-port {CONTROL_PORT} --control-password-file");
+    let more = more.split(' ').map(str::to_owned).chain([password.display().to_string()]);
+    let options = program.options.iter().cloned().chain(more).collect();
+    let arbiter = Program { name: String::new(), path: program.path.clone(), options };
+    let (mut command, mut controls) = ("HOLDFAST VOTERS".to_owned(), Vec::new());
+    for _ in 0..3 {
+        let at = cluster.spawn(&arbiter)?;
+        let ip = cluster.servers[at].ip;
+        let mut control = until("the arbiter listens", || {
+            connect(ip, SocketAddrV4::new(ip, CONTROL_PORT), PATIENCE).ok()
+        });
+        control.request(&["AUTH", "holdfast", "secret"])?;
+        command = format!("{command} {}", text(&control.request(&["CLUSTER", "MYID"])?));
+        cluster.servers[0].meet(&cluster.servers[at])?;
+        controls.push(control);
+    }
+    eventually("the arbiters know each other", || controls[0].text(&command) == "OK");
+    Ok(())
+}
+
 /// Processor time of all nodes so far, in seconds.
 fn work(cluster: &Cluster) -> Result<f64, Failure> {
     let of = |server: &Server| -> Result<f64, Failure> {
         let pid = server.pid().ok_or("a server is dead")?;
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        // The name in parentheses may have spaces; time in user mode and in the kernel are the
-        // twelfth and the thirteenth word after it.
-        let words = stat.rsplit_once(')').ok_or("no name in stat")?.1.split_whitespace();
-        let ticks: Result<Vec<u64>, _> = words.skip(11).take(2).map(str::parse).collect();
-        Ok(ticks?.iter().sum::<u64>() as f64 / TICKS)
+        let mut seconds = 0.0;
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+            let stat = std::fs::read_to_string(thread?.path().join("schedstat"))?;
+            seconds += stat.split(' ').next().unwrap_or_default().parse::<f64>()? / 1e9;
+        }
+        Ok(seconds)
     };
     cluster.servers.iter().map(of).sum()
 }

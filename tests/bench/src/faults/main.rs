@@ -93,6 +93,9 @@ struct Args {
     /// Instead of faults, form a cluster of this many nodes and measure its idle cost.
     #[arg(long)]
     nodes: Option<usize>,
+    /// With `--nodes`, give Holdfast's cluster three arbiters.
+    #[arg(long)]
+    arbiters: bool,
     /// Time limit per server program. No episode starts after it.
     #[arg(long, default_value_t = 60)]
     minutes: u64,
@@ -168,7 +171,9 @@ fn run() -> Result<ExitCode, Failure> {
     let mut report = Report::default();
     for (program, episodes) in &programs {
         match args.nodes {
-            Some(count) => large_cluster::run(program, count)?,
+            Some(count) => {
+                large_cluster::run(program, count, args.arbiters && program.path == args.ours)?
+            }
             None if args.moving => move_slots(program, *episodes, args.large)?,
             None => suffer(&args, [program, program], *episodes, &mut report)?,
         }

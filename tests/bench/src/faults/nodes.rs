@@ -23,6 +23,7 @@ pub const SHARDS: usize = 3;
 /// The slots of a shard begin here; the last number is the end of all.
 pub const BORDERS: [u16; SHARDS + 1] = [0, 5461, 10923, 16384];
 
+const WRAPPER: [&str; 5] = ["env", "TZ=UTC", "setpriv", "--pdeathsig", "KILL"];
 const PORT: u16 = 7000;
 /// How long a cluster may take to become whole after a fault.
 const WHOLE: Duration = Duration::from_secs(120);
@@ -165,6 +166,17 @@ impl Server {
         }
     }
 
+    fn wait_ready(&mut self) -> Result<(), Failure> {
+        let began = Instant::now();
+        while self.ask("PING").map_or(true, |said| text(&said) != "PONG") {
+            if began.elapsed() > WHOLE || !self.process.is_running() {
+                return Err(format!("{} does not answer", self.log().display()).into());
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+
     /// Its process.
     pub fn pid(&self) -> Option<u32> {
         self.process.pid()
@@ -236,6 +248,12 @@ impl Cluster {
 
     /// Starts one more server, which knows nobody.
     pub fn add(&mut self, program: &Rc<Program>) -> Result<usize, Failure> {
+        let n = self.spawn(program)?;
+        self.servers[n].wait_ready().map(|()| n)
+    }
+
+    /// Like `add`, but does not wait until it serves clients.
+    pub fn spawn(&mut self, program: &Program) -> Result<usize, Failure> {
         let n = self.servers.len();
         let dir = self.root.path().join(n.to_string());
         std::fs::create_dir(&dir)?;
@@ -249,23 +267,16 @@ impl Cluster {
         process.add_args(&["--appendonly", "no", "--protected-mode", "no"]);
         process.add_args(&["--repl-diskless-sync-delay", "0", "--dir", &dir.to_string_lossy()]);
         process.add_args(&program.options);
+        process.spawn(&WRAPPER)?;
         self.servers.push(Server { ip, dir, process });
-        self.start(n)?;
         Ok(n)
     }
 
     /// Starts a server, again with its old configuration if it had one.
     pub fn start(&mut self, n: usize) -> Result<(), Failure> {
         let Some(server) = self.servers.get_mut(n) else { return Err("no such server".into()) };
-        server.process.spawn(&["env", "TZ=UTC", "setpriv", "--pdeathsig", "KILL"])?;
-        let began = Instant::now();
-        while server.ask("PING").map_or(true, |said| text(&said) != "PONG") {
-            if began.elapsed() > WHOLE || !server.process.is_running() {
-                return Err(format!("{} does not answer", server.log().display()).into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(())
+        server.process.spawn(&WRAPPER)?;
+        server.wait_ready()
     }
 
     /// Assigns the slots to the first servers, and makes the others their replicas.
