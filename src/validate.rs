@@ -288,8 +288,7 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.clone(),
         max_memory_bytes: sizes::max_memory(spec, &limits, faults),
-        is_large: i32::from(spec.shards).max(object.status.as_ref().map_or(0, |it| it.shards))
-            >= holdfast_wire::voters::LARGE_SHARDS.into(),
+        is_large: is_large(object),
         requests,
         limits,
         evict_down_to_bytes: quantity::size(annotation(object, ANNOTATION_EVICT).trim()),
@@ -414,6 +413,11 @@ impl Faults {
     fn add(&mut self, path: impl Into<String>, message: impl Into<String>) {
         self.0.push(InvalidSpec { path: path.into(), message: message.into() });
     }
+}
+
+fn is_large(object: &RedisCluster) -> bool {
+    let current = object.status.as_ref().map_or(0, |status| status.shards);
+    current.max(object.spec.shards.into()) >= holdfast_wire::voters::LARGE_SHARDS.into()
 }
 
 /// Validates requests and limits. Kubernetes refuses a pod whose request exceeds its limit.

@@ -40,8 +40,8 @@ pub enum ToCore {
     },
     /// A mounted file has changed; goes to [`crate::engine::acl::mounted::on_change`].
     Mounted(mounted::FileChange),
-    /// Events of the sockets that an I/O thread serves.
-    Io(Vec<crate::net::io_threads::Ready>),
+    /// Connections of an I/O thread that have an event.
+    Io(Vec<Arc<crate::net::io_threads::Connection>>),
     /// SIGTERM or SIGINT; goes to [`crate::engine::shutdown::on_signal`].
     Signal {
         /// SIGINT.

@@ -49,6 +49,7 @@ pub struct EventLoop {
     events: Events,
     /// The events of this turn, including those from I/O threads.
     ready: Vec<Ready>,
+    group: socket::Group,
     mailbox: Receiver<ToCore>,
     scratch: Box<[u8]>,
     /// A listener may have more connections than the last turn accepted.
@@ -67,6 +68,7 @@ impl EventLoop {
             poll,
             events: Events::with_capacity(1024),
             ready: Vec::new(),
+            group: socket::Group::default(),
             mailbox,
             scratch: vec![0; READ_BYTES].into_boxed_slice(),
             to_accept: false,
@@ -159,7 +161,9 @@ impl EventLoop {
                     Err(error) => out.error(error.as_str()),
                 }),
                 ToCore::Mounted(change) => mounted::on_change(core, change),
-                ToCore::Io(ready) => self.ready.extend(ready),
+                ToCore::Io(ready) => {
+                    self.ready.extend(ready.iter().filter_map(|one| one.take_event()))
+                }
                 ToCore::Signal { is_interrupt } => shutdown::on_signal(core, is_interrupt),
             }
             core.end_unit();
@@ -178,6 +182,9 @@ impl EventLoop {
             self.accept_all(core);
         }
         for Ready { token, readable, writable, ends } in ready.drain(..) {
+            if token.0 < CLIENT_TOKENS {
+                self.run_group(core);
+            }
             match token.0 {
                 0 => {}
                 at if LISTENERS.contains(&at) => self.accept_all(core),
@@ -201,6 +208,7 @@ impl EventLoop {
                 }
             }
         }
+        self.run_group(core);
         self.ready = ready;
         replication::read_some(core);
     }

@@ -53,7 +53,7 @@ pub struct DurabilityStatus {
     pub min_copies: Option<u32>,
     /// The shards that cannot elect a primary, and could go on if you accept a data loss.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 256))]
+    #[schemars(length(max = 500))]
     pub outages: Vec<OutageStatus>,
 }
 

@@ -127,7 +127,7 @@ pub struct RedisClusterStatus {
     /// The process that last served each shard. The operator compares the next one with it to
     /// detect data loss.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 256))]
+    #[schemars(length(max = 500))]
     pub last_served: Vec<LastServed>,
     /// Standard Kubernetes conditions. docs/reference/conditions.md lists the types and reasons.
     #[schemars(length(max = 32))]

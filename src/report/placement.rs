@@ -22,12 +22,14 @@ impl Facts<'_, '_> {
         if voting.is_complete() {
             return (true, "ArbitersVote", "three arbiters hold the elections".to_owned());
         }
-        if self.cluster.shards >= 3 {
+        let are_enabled = are_enabled(self.cluster, self.observed);
+        let are_expected = self.cluster.is_large && (are_enabled || voting.voters.has_arbiters());
+        if self.cluster.shards >= 3 && !are_expected {
             let message = "there are enough shards for the nodes to hold elections";
             return (true, "ThreeShardsOrMore", message.to_owned());
         }
         if let Some(obstacle) = &self.observed.arbiter_obstacle {
-            let remedy = if self.cluster.durability.is_in_use() {
+            let remedy = if self.cluster.durability.is_in_use() && self.cluster.shards < 3 {
                 "Fix this: spec.durability.mode Sync needs the arbiters"
             } else {
                 "Fix this, or set spec.arbiters.enabled to false"
@@ -35,7 +37,6 @@ impl Facts<'_, '_> {
             return (false, "ArbitersBlocked", format!("{obstacle}. {remedy}"));
         }
         let pending = self.waiting(&[WaitingFor::Arbiters]);
-        let are_enabled = are_enabled(self.cluster, self.observed);
         match pending.filter(|_| are_enabled) {
             Some(waiting) => (false, "ArbitersPending", waiting.message.clone()),
             None if voting.voters.has_arbiters() => {
@@ -44,6 +45,7 @@ impl Facts<'_, '_> {
             None if are_enabled && data_pod_without_room(self.observed).is_some() => {
                 no("ArbitersPending", "arbiters start once every data pod is scheduled")
             }
+            None if are_expected => no("ArbitersPending", "the arbiters have not started"),
             None => no(
                 "FewerThanThreeShards",
                 "elections need at least 3 shards, or replicas and spec.arbiters.enabled, so \

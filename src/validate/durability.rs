@@ -64,7 +64,12 @@ impl ValidatedCluster {
     pub(crate) fn with_implied_settings(mut self) -> Self {
         if self.durability.is_in_use() {
             self.persistence = Persistence { mode: PersistenceMode::Aof, fsync: Fsync::Always };
-            self.arbiters = Some(true);
+            // A large cluster has enough voters without them.
+            if !self.is_large || self.shards < 3 {
+                self.arbiters = Some(true);
+            } else {
+                self.arbiters.get_or_insert(true);
+            }
         }
         self
     }

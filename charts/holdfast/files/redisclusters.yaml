@@ -70,19 +70,21 @@ spec:
             properties:
               arbiters:
                 default: {}
-                description: Automatic failover with one or two shards.
+                description: Voters for clusters with very few or very many shards.
                 properties:
                   enabled:
                     description: |-
                       Runs the arbiters, so that one or two shards fail over without the operator, even when a
-                      Kubernetes node crashes or is cut off. There are none with three or more shards, or without
-                      replicas. Defaults to `status.arbitersByDefault`, which is true for new clusters.
+                      Kubernetes node crashes or is cut off. With more than 32 shards, they keep the traffic
+                      between nodes low. There are none with 3 to 32 shards, or without replicas.
+                      Defaults to `status.arbitersByDefault`, which is true for new clusters.
                       `durability.mode: Sync` enables them.
                     type: boolean
                   resources:
                     description: |-
                       CPU and memory of each arbiter. Defaults to requests of 10m and 32Mi and a limit of 128Mi,
-                      and to a limit of 250m if `spec.resources` limits the CPU.
+                      and to a limit of 250m if `spec.resources` limits the CPU. With more than 32 shards, these
+                      are 200m, 128Mi, 512Mi and 1.
                     properties:
                       limits:
                         additionalProperties:
@@ -1009,13 +1011,13 @@ spec:
                     - none (it would read other files)
                     x-kubernetes-preserve-unknown-fields: true
                   io-threads:
-                    description: 'Ignored: one thread handles all commands and their I/O; add shards to use more CPUs.'
+                    description: 'Threads for clients: one runs commands, and the others read, write and run TLS.'
                     maximum: 128.0
                     minimum: 1.0
                     pattern: ^-?[0-9]+$
                     x-kubernetes-int-or-string: true
                   io-threads-do-reads:
-                    description: 'Ignored: see `io-threads`.'
+                    description: 'Ignored: I/O threads always read.'
                     pattern: ^(yes|no|true|false)$|[A-Z]
                     x-kubernetes-preserve-unknown-fields: true
                   jemalloc-bg-thread:
@@ -1374,7 +1376,7 @@ spec:
                     - none (set spec.persistence.mode instead)
                     x-kubernetes-preserve-unknown-fields: true
                   server_cpulist:
-                    description: CPUs for the command thread, such as `0-7:2,9`; empty means any.
+                    description: CPUs for the command and I/O threads, such as `0-7:2,9`; empty means any.
                     x-kubernetes-preserve-unknown-fields: true
                   set-max-intset-entries:
                     description: Maximum number of members in an intset-encoded set.
@@ -4379,7 +4381,7 @@ spec:
                     default: 0
                     description: Maximum number of shards that one edit may remove. Defaults to 0, which means no limit.
                     format: int32
-                    maximum: 250.0
+                    maximum: 500.0
                     minimum: 0.0
                     type: integer
                 type: object
@@ -5028,10 +5030,10 @@ spec:
                 type: object
               shards:
                 description: |-
-                  Number of shards, from 1 to 250. Each shard has one primary. A change migrates slots while
+                  Number of shards, from 1 to 500. Each shard has one primary. A change migrates slots while
                   the cluster keeps serving.
                 format: int32
-                maximum: 250.0
+                maximum: 500.0
                 minimum: 1.0
                 type: integer
               statefulSet:
@@ -5222,10 +5224,10 @@ spec:
                   maxParallelShards:
                     default: 1
                     description: |-
-                      Number of shards that may have a pod replaced at the same time, from 1 to 250. Switchovers
+                      Number of shards that may have a pod replaced at the same time, from 1 to 500. Switchovers
                       always run one at a time. Defaults to 1.
                     format: int32
-                    maximum: 250.0
+                    maximum: 500.0
                     minimum: 1.0
                     type: integer
                   noReplica:

@@ -36,6 +36,8 @@ const FAST_SPREAD_MS: u64 = 50;
 const FAST_RANK_MS: u64 = 200;
 /// With Holdfast voters, the delay before retrying an election. It doubles with each attempt.
 const FAST_RETRY_MS: u64 = 200;
+/// In a large cluster, the delay for each shard whose election goes first.
+const SHARD_RANK_MS: u64 = 5;
 /// Maximum retry delay.
 const FAST_RETRY_MS_MAX: u64 = 2000;
 /// With a Redis or Valkey voter: fixed delay, random delay, and delay per rank.
@@ -230,7 +232,10 @@ impl Node {
             None => {
                 let delay = match (reason, fast) {
                     (Reason::Manual, _) => 0,
-                    (_, true) => self.rng.below(FAST_SPREAD_MS),
+                    (_, true) => match self.elections_ahead() {
+                        0 => self.rng.below(FAST_SPREAD_MS),
+                        ahead => FAST_SPREAD_MS + ahead * SHARD_RANK_MS,
+                    },
                     (_, false) => CLASSIC_MS.0 + self.rng.below(CLASSIC_MS.1),
                 };
                 // Fellow replicas rank themselves by our offset, and we by theirs.
@@ -259,7 +264,7 @@ impl Node {
 
     fn ask_for_votes(&mut self, reason: Reason) {
         self.pass_unheard_epochs();
-        self.current_epoch += 1;
+        self.current_epoch += 1 + self.elections_ahead();
         // A candidate spends its vote on itself. A winner becomes a voter at once, and its vote for
         // another node in the same epoch could give that epoch two winners.
         self.last_vote_epoch = self.current_epoch;
@@ -277,7 +282,7 @@ impl Node {
             LogLevel::Notice,
             format!("Starting a failover election for epoch {}.", self.current_epoch),
         );
-        let links = self.links_where(|id| !self.delegates() || self.is_arbiter(id));
+        let links = self.links_where(|id| self.gets_vote_requests(id));
         self.send_vote_request(reason, &links, after);
     }
 
@@ -332,7 +337,7 @@ impl Node {
             let votes = asked.votes.clone();
             let links = self.links_where(|id| {
                 let ours = self.peers.get(&id).is_some_and(|peer| peer.kind == Kind::Ours);
-                ours && self.may_vote(id) && !votes.contains(&id)
+                ours && self.gets_vote_requests(id) && self.may_vote(id) && !votes.contains(&id)
             });
             self.send_vote_request(reason, &links, None);
         }

@@ -182,11 +182,7 @@ impl Node {
             format!("Marking node {} as failing (quorum reached).", self.called(id)),
         );
         self.mark_failed(id);
-        if self
-            .peers
-            .get(&id)
-            .is_some_and(|peer| !(peer.is_arbiter && self.delegates()) && self.monitors(id, peer))
-        {
+        if !self.delegates() || self.is_in_own_shard(id) {
             self.broadcast_fail(id);
         }
     }

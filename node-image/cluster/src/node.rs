@@ -134,14 +134,13 @@ impl Node {
             Some(text) if !text.trim().is_empty() => nodes_conf::read(text)?,
             _ => Saved { id: NodeId(rng.bytes()), ..Saved::default() },
         };
-        let shard = saved.shard.unwrap_or_else(|| ShardId(rng.bytes()));
         Ok(Self {
             had_slots_at_start: saved.slots.has_slots(saved.id),
             ip: config.announce_ip,
             cluster: saved.cluster.or(config.cluster_id),
             config,
             id: saved.id,
-            shard,
+            shard: saved.shard.unwrap_or_else(|| ShardId(rng.bytes())),
             rng,
             now: Millis::default(),
             awake: ProbeClock::default(),

@@ -164,7 +164,11 @@ impl Node {
 
     /// Handles new replication facts.
     pub(crate) fn replication_told(&mut self, facts: ReplicationFacts) {
+        let was_loading = self.own_offset() == 0;
         self.facts = facts;
+        // CLUSTER SHARDS on other nodes shows a replica with offset 0 as loading.
+        self.has_news |=
+            self.delegates() && !self.is_primary() && was_loading != (self.own_offset() == 0);
         if self.copy().is_some() && std::mem::take(&mut self.reigns.has_foreign_data) {
             self.changed();
         }

@@ -12,7 +12,7 @@ const MANY_LINKS: usize = 64;
 
 impl Bus {
     pub(super) fn carry(&mut self, mut ready: Ready) {
-        let is_change = ready.persist.is_some() || ready.routing.is_some();
+        self.expire_view(&ready);
         let to_bystanders = self.take_for_bystanders(&mut ready);
         ready.log.iter().for_each(log);
         if let Some(RoleChange::ReplicaOf { .. }) = ready.role {
@@ -80,6 +80,10 @@ impl Bus {
             self.tell_core(FromBus::HandOver(end));
         }
         ready.answers.into_iter().for_each(|answer| self.answer_when_durable(answer));
+    }
+
+    fn expire_view(&mut self, ready: &Ready) {
+        let is_change = ready.persist.is_some() || ready.routing.is_some();
         // Otherwise only times and counters have changed, which the sweep refreshes.
         self.view_is_old |= is_change || !ready.is_sign_only && self.links.len() < MANY_LINKS;
     }

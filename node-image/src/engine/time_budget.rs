@@ -41,12 +41,13 @@ pub(crate) struct TimeBudget {
     owed: Duration,
 }
 
-/// The time that clients have used in a turn that has taken `turn_took` so far.
+/// The time that clients or the primary have used in a turn that has taken `turn_took` so far.
 pub(crate) fn served(core: &Core, turn_took: Duration) -> Duration {
     // A replica that gets a snapshot, or a migration's source, waits only for background work.
     let is_client = |one: &Client| one.kind != ClientKind::Replica && !one.is_migration;
     let is_busy = core.to_flush.iter().any(|id| core.clients.get(*id).is_some_and(is_client));
-    if is_busy { turn_took } else { Duration::ZERO }
+    let has_replicated = core.replication.is_replica() && core.log.end() != core.turn_began_at;
+    if is_busy || has_replicated { turn_took } else { Duration::ZERO }
 }
 
 impl TimeBudget {

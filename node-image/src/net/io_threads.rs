@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Registry, Token, Waker};
 
-pub use channel::Channel;
-use channel::Connection;
+pub(crate) use channel::BUFFER_BYTES;
+pub use channel::{Channel, Connection};
 
 use super::transport::Socket;
 
@@ -27,7 +27,7 @@ const WAKER: Token = Token(0);
 
 /// The poll event of one socket.
 #[derive(Debug)]
-pub struct Ready {
+pub(crate) struct Ready {
     pub(crate) token: Token,
     pub(crate) readable: bool,
     pub(crate) writable: bool,
@@ -72,10 +72,10 @@ impl Worker {
         }
     }
 
-    fn run(&self, mut poll: Poll, report: impl Fn(Vec<Ready>)) {
+    fn run(&self, mut poll: Poll, report: impl Fn(Vec<Arc<Connection>>)) {
         let mut connections: HashMap<Token, Arc<Connection>> = HashMap::new();
         let (mut events, mut submitted) = (Events::with_capacity(256), Vec::new());
-        let mut scratch = vec![0; channel::BUFFER_BYTES];
+        let mut scratch = vec![0; BUFFER_BYTES];
         loop {
             let mut queue = lock(&self.queue);
             queue.is_asleep = queue.connections.is_empty();
@@ -90,7 +90,9 @@ impl Worker {
             let mut ready = Vec::new();
             for event in events.iter().map(Ready::of) {
                 let Some(connection) = connections.get(&event.token) else { continue };
-                ready.extend(connection.serve(Some(&event), &mut scratch));
+                ready.extend(
+                    connection.serve(Some(&event), &mut scratch).then(|| Arc::clone(connection)),
+                );
             }
             // The command thread runs these requests while the previous replies are written.
             if !ready.is_empty() {
@@ -98,7 +100,7 @@ impl Worker {
             }
             std::mem::swap(&mut lock(&self.queue).connections, &mut submitted);
             for connection in submitted.drain(..) {
-                ready.extend(connection.serve(None, &mut scratch));
+                ready.extend(connection.serve(None, &mut scratch).then(|| Arc::clone(&connection)));
                 if connection.is_closed() {
                     connections.remove(&connection.key);
                 } else {
@@ -121,7 +123,10 @@ pub(crate) struct IoThreads {
 
 impl IoThreads {
     /// Starts one more thread, which runs until the process exits.
-    pub(crate) fn spawn(&mut self, report: impl Fn(Vec<Ready>) + Send + 'static) -> io::Result<()> {
+    pub(crate) fn spawn(
+        &mut self,
+        report: impl Fn(Vec<Arc<Connection>>) + Send + 'static,
+    ) -> io::Result<()> {
         let poll = Poll::new()?;
         let (waker, registry) = (Waker::new(poll.registry(), WAKER)?, poll.registry().try_clone()?);
         let worker = Arc::new(Worker { queue: Mutex::default(), waker, registry });

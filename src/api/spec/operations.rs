@@ -20,10 +20,10 @@ pub struct Update {
     #[serde(default = "one_mebibyte")]
     #[schemars(extend("pattern" = SIZE_PATTERN))]
     pub max_lag_bytes: Amount,
-    /// Number of shards that may have a pod replaced at the same time, from 1 to 500. Switchovers
+    /// Number of shards that may have a pod replaced at the same time, from 1 to 250. Switchovers
     /// always run one at a time. Defaults to 1.
     #[serde(default = "one")]
-    #[schemars(range(min = 1, max = 500))]
+    #[schemars(range(min = 1, max = 250))]
     pub max_parallel_shards: u8,
     /// How to update a primary that has no replica. `Block` leaves it running and sets the
     /// UpdateBlocked condition. `Proceed` restarts it: the shard is down meanwhile, and loses its

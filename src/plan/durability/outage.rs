@@ -88,6 +88,14 @@ pub(crate) fn outages<'t, 'a>(
         .collect()
 }
 
+/// Whether its disk lets a node be elected. A failed snapshot or rewrite leaves its file intact.
+fn is_sound(member: &Member<'_>) -> bool {
+    let fault = &member.state.disk_fault;
+    let is_minor =
+        ["cannot save a snapshot", "cannot rewrite"].iter().any(|it| fault.starts_with(it));
+    fault.is_empty() || is_minor && !member.state.owes_file
+}
+
 fn outage<'t, 'a>(
     cluster: &ValidatedCluster,
     (topology, voting): (&'t Topology<'a>, &Voting<'_>),
@@ -96,7 +104,6 @@ fn outage<'t, 'a>(
 ) -> Option<Outage<'t, 'a>> {
     let members = topology.shard_members(shard);
     let set = newest_set(&members).cloned().unwrap_or_default();
-    let is_sound = |member: &Member<'_>| member.state.disk_fault.is_empty();
     let in_sync = members.iter().filter(|one| one.is_in(&set) && is_sound(one)).count();
     let faulty = members.iter().copied().find(|one| one.is_in(&set) && !is_sound(one));
     // The voters may have been replaced while the shard could not change its witnesses.

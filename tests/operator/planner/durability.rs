@@ -327,10 +327,14 @@ fn an_in_sync_copy_with_a_disk_error_does_not_hide_an_outage() {
     assert_eq!(roles(&mut world)[0], "cache-0-0");
     world.kill("cache-0-0", true);
     let mut observed = world.observe();
-    for fault in ["", "Input/output error"] {
+    for fault in ["", "cannot rewrite the append-only file", "cannot persist writes"] {
         let NodeView::Answered { state, .. } = &mut observed.pods[1].view else { panic!() };
         (state.disk_fault, state.link_up) = (fault.to_owned(), false);
         let text = say(&plan(&world.cluster(), &observed));
-        assert_eq!(text.contains("cache-0-1 has a disk error"), !fault.is_empty(), "{text}");
+        assert_eq!(
+            text.contains("cache-0-1 has a disk error"),
+            fault.contains("persist"),
+            "{text}"
+        );
     }
 }

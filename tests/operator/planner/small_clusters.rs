@@ -48,7 +48,7 @@ fn arbiters_vote(world: &World) -> bool {
 }
 
 #[test]
-fn only_new_clusters_with_replicas_and_fewer_than_three_shards_get_arbiters() {
+fn new_clusters_with_replicas_and_fewer_than_three_shards_get_arbiters() {
     for (spec, count, reason) in [
         (json!({"shards": 1}), 3, "True ArbitersVote"),
         (json!({"shards": 2}), 3, "True ArbitersVote"),
@@ -60,6 +60,19 @@ fn only_new_clusters_with_replicas_and_fewer_than_three_shards_get_arbiters() {
         assert_eq!(world.arbiters.pods.len(), count);
         assert_eq!(condition(&mut world, "QuorumSize"), reason);
     }
+}
+
+#[test]
+fn arbiters_vote_while_more_than_32_shards_own_slots() {
+    let mut world = created(json!({"shards": 33, "rebalance": {"maxConcurrent": 8}}));
+    assert_eq!(condition(&mut world, "QuorumSize"), "True ArbitersVote");
+    world.spec["shards"] = json!(32);
+    assert!((0..400).any(|_| {
+        let owners = world.nodes.values().filter(|node| !node.slots.is_empty()).count();
+        assert!(owners <= 32 || arbiters_vote(&world));
+        step(&mut world) == Plan::default()
+    }));
+    assert!(world.arbiters.pods.is_empty());
 }
 
 #[test]

@@ -41,12 +41,16 @@ struct Cluster {
     hosts: Vec<Host>,
     now: Millis,
     accepted: u64,
-    /// It keeps running, but nothing reaches or leaves it.
-    isolated: Option<usize>,
+    /// The hosts below this number keep running, but nothing reaches or leaves them.
+    isolated: usize,
 }
 
 fn ip(host: usize) -> IpAddr {
     Ipv4Addr::from(FIRST_IP + host as u32).into()
+}
+
+fn first_slot(shard: usize, shards: usize) -> u16 {
+    (usize::from(SLOTS) * shard / shards) as u16
 }
 
 impl Host {
@@ -77,7 +81,7 @@ impl Cluster {
     }
 
     fn deliver(&mut self, from: usize, to: usize, event: Event) {
-        if self.isolated.is_none_or(|host| host != from && host != to) {
+        if from.min(to) >= self.isolated {
             self.hosts[to].inbox.push(event);
         }
     }
@@ -170,7 +174,7 @@ impl Cluster {
         })?;
         (0..10).try_for_each(|_| self.step())?;
         for shard in 0..shards {
-            let first = |shard| (usize::from(SLOTS) * shard / shards) as u16;
+            let first = |shard| first_slot(shard, shards);
             self.command(
                 shard,
                 ClusterCommand::AddSlots((first(shard)..first(shard + 1)).map(Slot).collect()),
@@ -208,19 +212,25 @@ impl Cluster {
         format!("{packets:.0} packets and {:.1} kB a second", bytes / 1000.0)
     }
 
-    /// Isolates the first primary, until its replica has a lease and all others route to it.
-    fn fail_over(&mut self, replica: usize) -> Result<u64, String> {
-        let host = &mut self.hosts[replica];
-        host.data.streamed(self.now);
-        let facts = ReplicationFacts { copy: host.data.copy(), ..ReplicationFacts::default() };
-        host.inbox.push(Event::Replication(facts));
-        let (id, mut overlaps) = (host.node.id(), false);
-        self.isolated = Some(0);
-        let routes = |it: &Host| it.node.routing().owner(Slot(0)).is_some_and(|one| one.id == id);
+    /// Isolates more primaries, until their replicas have leases and all others route to them.
+    fn fail_over(&mut self, shards: usize, count: usize) -> Result<u64, String> {
+        let (failed, mut overlaps) = (self.isolated..self.isolated + count, false);
+        self.isolated = failed.end;
+        for host in &mut self.hosts[shards..][failed.clone()] {
+            host.data.streamed(self.now);
+            let facts = ReplicationFacts { copy: host.data.copy(), ..ReplicationFacts::default() };
+            host.inbox.push(Event::Replication(facts));
+        }
         let took_ms = self.until("the failover", |it| {
-            let serves = it.hosts[replica].has_lease(it.now);
-            overlaps |= serves && it.hosts[0].has_lease(it.now);
-            serves && it.hosts[1..].iter().all(routes)
+            let serves = |host: usize| it.hosts[host].has_lease(it.now);
+            overlaps |= failed.clone().any(|shard| serves(shard) && serves(shards + shard));
+            failed.clone().all(|shard| {
+                let (slot, id) = (first_slot(shard, shards), it.hosts[shards + shard].node.id());
+                let routes = |host: &Host| {
+                    host.node.routing().owner(Slot(slot)).is_some_and(|one| one.id == id)
+                };
+                serves(shards + shard) && it.hosts[failed.end..].iter().all(routes)
+            })
         })?;
         if overlaps { Err("two primaries had a lease at once".to_owned()) } else { Ok(took_ms) }
     }
@@ -236,7 +246,7 @@ pub fn measure(shards: u16) -> Result<String, String> {
     let (shards, nodes) = (usize::from(shards), 2 * usize::from(shards));
     let hosts =
         (0..nodes + arbiters).map(|at| Host::new(at, at >= nodes)).collect::<Result<_, _>>()?;
-    let mut cluster = Cluster { hosts, now: Millis(START_MS), accepted: 0, isolated: None };
+    let mut cluster = Cluster { hosts, now: Millis(START_MS), accepted: 0, isolated: 0 };
     cluster.form(shards)?;
     let mut figures = vec![format!("formed in {} ms", cluster.now.since(Millis(START_MS)))];
     // The first period is still affected by the formation.
@@ -245,7 +255,11 @@ pub fn measure(shards: u16) -> Result<String, String> {
     if arbiters > 0 {
         figures.push(format!("an arbiter sends {}", cluster.traffic(nodes..nodes + arbiters)));
     }
-    let took_ms = cluster.fail_over(shards)?;
-    let text = format!("{}; failover in {took_ms} ms", figures.join("; "));
+    let took_ms = cluster.fail_over(shards, 1)?;
+    figures.push(format!("failover in {took_ms} ms"));
+    // The new primary does not vote at once.
+    (0..100).try_for_each(|_| cluster.step())?;
+    let third_ms = cluster.fail_over(shards, shards / 3)?;
+    let text = format!("{}, and of a third of the shards in {third_ms} ms", figures.join("; "));
     if took_ms <= FAILOVER_MS_MAX { Ok(text) } else { Err(text) }
 }

@@ -324,6 +324,7 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     }
     let served = time_budget::served(core, turn_took);
     let slice = core.migrations.exports.pace.slice(Instant::now(), served);
+    let slice = slice / core.migrations.exports.running.len() as u32;
     let rate = rate_limit::configured(core);
     for export in core.migrations.exports.running.values_mut() {
         export.allowance.refill(rate, core.now_ms);

@@ -1,11 +1,13 @@
 //! One connection that an I/O thread serves: its socket and two bounded buffers, behind a lock.
 //!
 //! The command thread takes the socket itself only where bytes must be with the kernel before it
-//! continues: for replicas, during a long script, and when it closes the connection.
+//! continues: for replicas, during a long script, and when it closes the connection. It also writes
+//! a backlog itself, because one buffer per turn would not keep up with many publishers.
 
 use std::io::{self, ErrorKind, IoSlice, Read};
 use std::mem::take;
 use std::os::fd::{AsRawFd, RawFd};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use mio::{Interest, Token};
@@ -14,7 +16,7 @@ use super::{Ready, Worker, lock};
 use crate::net::transport::{Socket, write_some};
 
 /// The limit of each buffer.
-pub(super) const BUFFER_BYTES: usize = 64 * 1024;
+pub(crate) const BUFFER_BYTES: usize = 64 * 1024;
 /// The capacity that an empty buffer keeps.
 const KEPT_BYTES: usize = 1024;
 
@@ -32,6 +34,8 @@ struct State {
     error: Option<ErrorKind>,
     /// The command thread needs an event once all output is with the kernel.
     awaits_room: bool,
+    /// Whether it became readable, and writable, since the command thread last took its event.
+    event: Option<(bool, bool)>,
 }
 
 fn release(buffer: &mut Vec<u8>) {
@@ -80,16 +84,17 @@ impl State {
 
 /// What both threads share.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub struct Connection {
     /// Its token in the I/O thread's poll, which is never reused.
     pub(super) key: Token,
     token: Token,
     state: Mutex<State>,
+    held_bytes: AtomicUsize,
 }
 
 impl Connection {
-    /// Reads and writes what is possible. Returns an event for the command thread.
-    pub(super) fn serve(&self, event: Option<&Ready>, scratch: &mut [u8]) -> Option<Ready> {
+    /// Reads and writes what is possible. True if it now has an event, and had none before.
+    pub(super) fn serve(&self, event: Option<&Ready>, scratch: &mut [u8]) -> bool {
         let mut state = lock(&self.state);
         if let Some(event) = event {
             state.is_drained &= !event.readable;
@@ -103,8 +108,22 @@ impl Connection {
         let readable = before != (state.input.len(), state.has_ended, state.error);
         let has_failed = state.error.is_some();
         let writable = (has_failed || !state.holds_back()) && take(&mut state.awaits_room);
-        let ends = state.has_ended || has_failed;
-        (readable || writable).then_some(Ready { token: self.token, readable, writable, ends })
+        self.measure(&state);
+        let (was_readable, was_writable) = state.event.unwrap_or_default();
+        (readable || writable)
+            && state.event.replace((readable || was_readable, writable || was_writable)).is_none()
+    }
+
+    /// Takes its event. Events merge until then, so they do not pile up behind a long script.
+    pub(crate) fn take_event(&self) -> Option<Ready> {
+        let mut state = lock(&self.state);
+        let ((readable, writable), ends) =
+            (state.event.take()?, state.has_ended || state.error.is_some());
+        Some(Ready { token: self.token, readable, writable, ends })
+    }
+
+    fn measure(&self, state: &State) {
+        self.held_bytes.store(state.input.capacity() + state.output.capacity(), Relaxed);
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -119,8 +138,6 @@ pub struct Channel {
     worker: Arc<Worker>,
     pub(in crate::net) fd: RawFd,
     pub(in crate::net) is_secured: bool,
-    /// The last write found the output buffer full.
-    is_full: bool,
 }
 
 impl Channel {
@@ -134,8 +151,9 @@ impl Channel {
         worker.registry.register(&mut socket, key, Interest::READABLE | Interest::WRITABLE)?;
         let (fd, is_secured) = (socket.as_raw_fd(), socket.is_secured());
         let state = Mutex::new(State { socket: Some(socket), ..State::default() });
-        let connection = Arc::new(Connection { key, token, state });
-        let channel = Self { connection, worker, fd, is_secured, is_full: false };
+        let connection =
+            Arc::new(Connection { key, token, state, held_bytes: AtomicUsize::new(0) });
+        let channel = Self { connection, worker, fd, is_secured };
         channel.submit();
         channel.worker.wake();
         Ok(channel)
@@ -146,9 +164,9 @@ impl Channel {
         lock(&self.worker.queue).connections.push(Arc::clone(&self.connection));
     }
 
-    /// The output that it holds for a client that does not read.
+    /// The memory of its buffers.
     pub(crate) fn held_bytes(&self) -> usize {
-        if self.is_full { BUFFER_BYTES } else { 0 }
+        self.connection.held_bytes.load(Relaxed)
     }
 
     /// Writes the output on the calling thread. Then runs `write` on the socket itself, unless the
@@ -161,6 +179,7 @@ impl Channel {
         state.check()?;
         state.awaits_room = true;
         state.send()?;
+        self.connection.measure(state);
         let socket = state.socket.as_mut().filter(|_| state.output.is_empty());
         socket.map_or(Ok(0), write)
     }
@@ -183,6 +202,7 @@ impl Channel {
         let count = state.input.as_slice().read(buffer)?;
         state.input.drain(..count);
         release(&mut state.input);
+        self.connection.measure(&state);
         drop(state);
         if was_full {
             self.submit();
@@ -196,8 +216,7 @@ impl Channel {
         let mut state = lock(&self.connection.state);
         state.check()?;
         let before = state.output.len();
-        self.is_full = before == BUFFER_BYTES;
-        if self.is_full {
+        if before == BUFFER_BYTES {
             state.awaits_room = true;
             return Err(ErrorKind::WouldBlock.into());
         }
