@@ -18,6 +18,7 @@ use crate::api::{
     SecretPurpose, Storage, Tls, Update, User, violated_rules,
 };
 
+mod arbiters;
 mod backup;
 mod durability;
 mod metadata;
@@ -27,6 +28,7 @@ mod pod_template;
 mod sizes;
 mod users;
 
+pub use arbiters::ArbiterSizing;
 pub use backup::BackupSettings;
 #[cfg(feature = "client")]
 pub(crate) use backup::stage as bootstrap_stage;
@@ -88,10 +90,8 @@ pub struct ValidatedCluster {
     pub databases: Option<u16>,
     /// `spec.arbiters.enabled`.
     pub arbiters: Option<bool>,
-    /// It has or will have so many shards that arbiters monitor them.
-    pub is_large: bool,
-    /// The arbiters' resource requests and limits, if the spec sets them.
-    pub arbiter_resources: Option<[BTreeMap<String, String>; 2]>,
+    /// What the arbiters' pods need.
+    pub arbiter_sizing: ArbiterSizing,
     /// Image reference.
     pub image: String,
     /// The default for the parts of the image that the spec omits.
@@ -282,13 +282,12 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         service_pod: None,
         databases: spec.databases,
         arbiters: spec.arbiters.enabled,
-        arbiter_resources: arbiter_resources(spec, faults),
+        arbiter_sizing: ArbiterSizing::of(object, faults),
         image: image(&spec.image, &DefaultImage::of(object, defaults).now),
         open_image: DefaultImage::of(object, defaults),
         pull_policy: spec.image.pull_policy,
         pull_secrets: spec.image.pull_secrets.clone(),
         max_memory_bytes: sizes::max_memory(spec, &limits, faults),
-        is_large: is_large(object),
         requests,
         limits,
         evict_down_to_bytes: quantity::size(annotation(object, ANNOTATION_EVICT).trim()),
@@ -337,13 +336,6 @@ fn filled(object: &RedisCluster, defaults: &Defaults, faults: &mut Faults) -> Va
         hibernate: spec.hibernate,
         backups: backup::check(object, faults),
     }
-}
-
-fn arbiter_resources(
-    spec: &RedisClusterSpec,
-    faults: &mut Faults,
-) -> Option<[BTreeMap<String, String>; 2]> {
-    Some(resources("spec.arbiters.resources", spec.arbiters.resources.as_ref()?, faults))
 }
 
 /// The revision whose switchovers are approved, or `None` if they need no approval.
@@ -413,11 +405,6 @@ impl Faults {
     fn add(&mut self, path: impl Into<String>, message: impl Into<String>) {
         self.0.push(InvalidSpec { path: path.into(), message: message.into() });
     }
-}
-
-fn is_large(object: &RedisCluster) -> bool {
-    let current = object.status.as_ref().map_or(0, |status| status.shards);
-    current.max(object.spec.shards.into()) >= holdfast_wire::voters::LARGE_SHARDS.into()
 }
 
 /// Validates requests and limits. Kubernetes refuses a pod whose request exceeds its limit.

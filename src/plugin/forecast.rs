@@ -19,10 +19,11 @@ use crate::plan::{are_too_uneven, balance, even_shares};
 use crate::resources::revision;
 use crate::validate::{Defaults, InvalidSpec, SAFE_PERCENT, ValidatedCluster, validate_partially};
 
-/// Bytes a second that a source sends while clients write; see docs/development/benchmarks.md.
-const BYTES_A_SECOND: u64 = 20 << 20;
-/// The same for a source limited to at most two CPUs (ADR 29).
-const THROTTLED_BYTES_A_SECOND: u64 = 5 << 20;
+/// A migration between lightly loaded nodes takes time for its bytes, its keys and its slots; see
+/// docs/development/benchmarks.md.
+const BYTES_A_SECOND: f64 = 250e6;
+const KEYS_A_SECOND: f64 = 400e3;
+const SLOTS_A_SECOND: f64 = 2500.0;
 
 /// Time to replace an empty pod; see docs/development/benchmarks.md.
 const SECONDS_A_POD: u64 = 3;
@@ -118,7 +119,8 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
     let voters = [&cluster.spec, spec].map(|spec| arbiters(cluster, spec));
     let is_replaced =
         revision_of(cluster) != revision_of(&next) || replaces_volumes(&cluster.spec, spec);
-    let at_once = sources.min(u64::from(spec.rebalance.max_concurrent)).max(1);
+    let moving = migration_seconds(cluster, spec, (slots_to_move, bytes_to_move), sources);
+    let starting = if pods(then) > pods(now) { SECONDS_A_POD } else { 0 };
     let pods_to_replace =
         if is_replaced { pods((now.0.min(then.0), now.1.min(then.1))) } else { 0 };
     let largest = status.shard_status.iter().map(|shard| shard.used_bytes.unsigned_abs()).max();
@@ -134,7 +136,7 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
         pods_to_replace,
         slots_to_move,
         bytes_to_move,
-        seconds: bytes_to_move.div_ceil(bytes_a_second(spec) * at_once) + turns * seconds_a_pod,
+        seconds: starting + moving + turns * seconds_a_pod,
         notes: [refusals(cluster, &next), notes(cluster, spec)].concat(),
     }
 }
@@ -157,13 +159,27 @@ fn replaces_volumes(now: &RedisClusterSpec, next: &RedisClusterSpec) -> bool {
     })
 }
 
-fn bytes_a_second(spec: &RedisClusterSpec) -> u64 {
-    let processors = spec.resources.limits.get("cpu").map(quantity::text_of);
-    let thousandths = processors.and_then(|limit| quantity::thousandths(&limit));
-    let is_throttled = thousandths.is_some_and(|thousandths| thousandths <= 2000);
-    let limit = spec.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
-    let limit = limit.and_then(|limit| quantity::size(&limit)).unwrap_or(u64::MAX);
-    limit.clamp(1, if is_throttled { THROTTLED_BYTES_A_SECOND } else { BYTES_A_SECOND })
+/// The time to move these slots and bytes from this many shards.
+fn migration_seconds(
+    cluster: &RedisCluster,
+    next: &RedisClusterSpec,
+    (slots, bytes): (u32, u64),
+    sources: u64,
+) -> u64 {
+    let shards = || cluster.status.iter().flat_map(|status| &status.shard_status);
+    let keys: i64 = shards().map(|shard| shard.keys).sum();
+    let used: i64 = shards().map(|shard| shard.used_bytes).sum();
+    let (bytes, keys_a_byte) = (bytes as f64, keys as f64 / used.max(1) as f64);
+    let work = bytes / BYTES_A_SECOND
+        + bytes * keys_a_byte / KEYS_A_SECOND
+        + f64::from(slots) / SLOTS_A_SECOND;
+    // A target's command thread is the bottleneck, so several sources gain nothing on one target.
+    let targets = u64::from(next.shards.max(cluster.spec.shards)).saturating_sub(sources).max(1);
+    let sources = sources.min(next.rebalance.max_concurrent.into()).max(1);
+    let limit = next.rebalance.bandwidth_per_second.as_ref().map(quantity::text_of);
+    let limit = limit.and_then(|limit| quantity::size(&limit)).unwrap_or(u64::MAX).max(1);
+    let seconds = (work / sources.min(targets) as f64).max(bytes / limit as f64 / sources as f64);
+    (seconds.round() as u64).max((slots > 0).into())
 }
 
 /// The operator's default image is unknown here. It is not needed, because the status pins one.
@@ -298,13 +314,14 @@ impl fmt::Display for Forecast {
         };
         let (slots, size) = (self.slots_to_move, bytes(self.bytes_to_move));
         writeln!(f, "  slots   {slots} to move, {size}")?;
+        let busy = if slots > 0 { " (about five times that under full load)" } else { "" };
         let is_unnoticed = replaced == 0 || replicas_then > 0;
         let meanwhile = if is_unnoticed {
             "no downtime"
         } else {
             "needs spec.update.noReplica: Proceed, and each shard is down while it restarts"
         };
-        writeln!(f, "  time    {time}; {meanwhile}")?;
+        writeln!(f, "  time    {time}{busy}; {meanwhile}")?;
         self.notes.iter().try_for_each(|note| writeln!(f, "  note    {note}"))
     }
 }
@@ -335,8 +352,6 @@ mod tests {
     #[test]
     fn another_spec_tells_of_pods_that_are_replaced_and_of_data_that_do_not_fit() {
         let to = |spec| forecast(&three_shards(), serde_json::from_value(spec).unwrap());
-        let few = to(json!({"shards": 4, "resources": {"limits": {"cpu": 2}}}));
-        assert!(few.seconds > 3 * to(json!({"shards": 4})).seconds);
         assert_eq!(to(json!({"shards": 3, "config": {"timeout": 5}})).pods_to_replace, 0);
         let small = to(json!({"shards": 2, "resources": {"limits": {"memory": "8Gi"}}}));
         assert_eq!(small.pods_to_replace, 4);
@@ -376,6 +391,17 @@ mod tests {
         let alone = json!({"shards": 3, "replicasPerShard": 0, "image": {"tag": "2"}});
         let told = forecast(&three_shards(), serde_json::from_value(alone).unwrap()).to_string();
         assert!(told.contains("is down") && !told.contains("no downtime"), "{told}");
+    }
+
+    #[test]
+    fn a_migration_takes_time_for_its_bytes_and_keys_or_by_its_bandwidth_limit() {
+        let mut cluster = three_shards();
+        assert_eq!(counted(&cluster, Some(4), None).seconds, 3 + 19);
+        cluster.status.as_mut().unwrap().shard_status[0].keys = 160_000_000;
+        assert_eq!(counted(&cluster, Some(4), None).seconds, 3 + 119);
+        cluster.spec.rebalance =
+            serde_json::from_value(json!({"bandwidthPerSecond": "1Mi"})).unwrap();
+        assert_eq!(counted(&cluster, Some(4), None).seconds, 3 + 2048);
     }
 
     #[test]

@@ -23,7 +23,8 @@ impl Facts<'_, '_> {
             return (true, "ArbitersVote", "three arbiters hold the elections".to_owned());
         }
         let are_enabled = are_enabled(self.cluster, self.observed);
-        let are_expected = self.cluster.is_large && (are_enabled || voting.voters.has_arbiters());
+        let are_expected =
+            self.cluster.arbiter_sizing.is_large && (are_enabled || voting.voters.has_arbiters());
         if self.cluster.shards >= 3 && !are_expected {
             let message = "there are enough shards for the nodes to hold elections";
             return (true, "ThreeShardsOrMore", message.to_owned());

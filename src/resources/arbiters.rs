@@ -129,9 +129,9 @@ pub(super) fn without_data(cluster: &ValidatedCluster) -> ValidatedCluster {
 }
 
 fn pod_spec(cluster: &ValidatedCluster) -> Value {
-    let [requests, limits] = cluster.arbiter_resources.clone().unwrap_or_else(|| {
+    let [requests, limits] = cluster.arbiter_sizing.resources.clone().unwrap_or_else(|| {
         let amount = |name: &str, amount: &str| (name.to_owned(), amount.to_owned());
-        let [cpu, memory, cpu_max, memory_max] = if cluster.is_large {
+        let [cpu, memory, cpu_max, memory_max] = if cluster.arbiter_sizing.is_large {
             ["200m", "128Mi", "1", "512Mi"]
         } else {
             ["10m", "32Mi", "250m", "128Mi"]

@@ -65,7 +65,7 @@ impl ValidatedCluster {
         if self.durability.is_in_use() {
             self.persistence = Persistence { mode: PersistenceMode::Aof, fsync: Fsync::Always };
             // A large cluster has enough voters without them.
-            if !self.is_large || self.shards < 3 {
+            if !self.arbiter_sizing.is_large || self.shards < 3 {
                 self.arbiters = Some(true);
             } else {
                 self.arbiters.get_or_insert(true);

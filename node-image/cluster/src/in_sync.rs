@@ -217,6 +217,10 @@ impl Node {
         self.in_sync.is_confirmed &= is_next && record.is_active && record.primary == self.id;
         (self.in_sync.changed_at, self.in_sync.saved_by) = (self.now, self.next_ticket());
         self.in_sync.membership.on_record(record);
+        if before.is_some_and(|old| old.witnesses != record.witnesses && self.lacks_witnesses(old))
+        {
+            self.on_witnesses_replaced();
+        }
         if !record.is_active {
             self.log(LogLevel::Notice, "Durable mode is off for this shard.".to_owned());
         } else if before.is_none_or(|old| old.members != record.members) {

@@ -98,6 +98,9 @@ pub(crate) fn on_ready(world: &mut World, host: HostId, ready: &Ready) -> Result
     if let Some(routing) = ready.routing.as_ref().filter(|_| is_first) {
         server.migrations.inherit(&routing.transit.leaving);
     }
+    if let Some(routing) = &ready.routing {
+        checks::routes(world, host, routing)?;
+    }
     if ready.commit_rules.is_some() {
         checks::acknowledges(world, host)?;
     }

@@ -18,6 +18,7 @@ use crate::commit::Progress;
 use crate::event::Millis;
 use crate::mutant::Mutant;
 use crate::node::Node;
+use crate::peer::Peer;
 
 /// Every node stores every record, so a large cluster uses only this many voters as witnesses.
 const WITNESSES_MAX: usize = 31;
@@ -198,6 +199,16 @@ impl Node {
         }
     }
 
+    pub(super) fn lacks_witnesses(&self, record: &Record) -> bool {
+        let responds = |id: &&NodeId| **id == self.id || self.peers.get(id).is_some_and(Peer::well);
+        record.witnesses.iter().filter(responds).count() * 2 <= record.witnesses.len()
+    }
+
+    /// A replica that knows only the lost witnesses cannot take over, so it must answer again.
+    pub(super) fn on_witnesses_replaced(&mut self) {
+        self.in_sync.membership.aware.clear();
+    }
+
     fn min_copies(&self) -> usize {
         if self.config.is(Mutant::IgnoresMinCopies) { 1 } else { self.config.min_copies }
     }
@@ -216,6 +227,12 @@ impl Node {
             && self.in_sync.rules.is_confirmed
             && self.leases.usable.allows(self.now);
         let Some(record) = self.record().filter(|_| serves) else { return 0 };
+        if self.lacks_witnesses(record)
+            && record.witnesses != self.desired_witnesses(&record.witnesses)
+        {
+            // No replica could take over until the lost witnesses are replaced.
+            return 1;
+        }
         let keeps_up = |member: &Member| self.progress(*member) == Progress::Complete;
         // A member that is being dropped may never be elected, even if it has caught up since.
         let next = self.in_sync.agreement.proposed(self.shard).unwrap_or(record);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_cluster::SlotMap;
 use holdfast_wire::bus::in_sync::{self, Member, Record, Register};
 use holdfast_wire::id::{NodeId, ShardId};
 
@@ -47,11 +48,12 @@ pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), S
         if seen.newest.get(&shard).is_none_or(|(newest, _)| newest.version < version) {
             seen.newest.insert(shard, (record.clone(), samples_in(&record.firm_slots())));
             if world.verbose {
-                let Record { primary, members, slots, handoffs, .. } = record;
+                let Record { primary, members, slots, handoffs, witnesses, .. } = record;
                 let members: Vec<_> = members.iter().map(|one| one.node.to_string()).collect();
                 let (at, open) = (world.now - START_MS, handoffs.len());
                 println!(
-                    "{at:>8} host {host} RECORD {version:?} {primary} {members:?} {slots:?} {open}"
+                    "{at:>8} host {host} RECORD {version:?} {primary} {members:?} {slots:?} {open} \
+                     {witnesses:?}"
                 );
             }
             seen.named.insert(record.primary);
@@ -106,6 +108,26 @@ pub(super) fn acknowledges(world: &World, host: HostId) -> Result<(), String> {
     let is_named = node.records().any(|(_, record)| record.primary == primary);
     if place.server.commit.acknowledges_as().is_some() && !is_named {
         return Err(format!("D2: host {host} helps a replaced primary to commit"));
+    }
+    Ok(())
+}
+
+/// Checks that a primary begins to serve more slots only once its record has them.
+pub(super) fn routes(world: &World, host: HostId, routing: &SlotMap) -> Result<(), String> {
+    let place = &world.hosts[host];
+    let Some(node) = place
+        .node
+        .as_ref()
+        .filter(|_| place.server.commit.is_confirmed() && world.durable.is_promised)
+    else {
+        return Ok(());
+    };
+    let mut own =
+        node.records().filter(|(_, one)| one.is_active && one.primary == place.id).peekable();
+    let has_record = own.peek().is_some();
+    let recorded = own.fold(place.owns, |all, (_, one)| all | samples_in(&one.slots));
+    if has_record && samples_in(&routing.slots_of(place.id)) & !recorded != 0 {
+        return Err(format!("D2: host {host} serves slots that its record lacks"));
     }
     Ok(())
 }
