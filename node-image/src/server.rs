@@ -162,7 +162,7 @@ impl EventLoop {
                 }),
                 ToCore::Mounted(change) => mounted::on_change(core, change),
                 ToCore::Io(ready) => {
-                    self.ready.extend(ready.iter().filter_map(|one| one.take_event()))
+                    self.ready.extend(ready.iter().filter_map(|one| one.take_event()));
                 }
                 ToCore::Signal { is_interrupt } => shutdown::on_signal(core, is_interrupt),
             }

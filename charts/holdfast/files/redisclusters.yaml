@@ -5224,10 +5224,10 @@ spec:
                   maxParallelShards:
                     default: 1
                     description: |-
-                      Number of shards that may have a pod replaced at the same time, from 1 to 500. Switchovers
+                      Number of shards that may have a pod replaced at the same time, from 1 to 250. Switchovers
                       always run one at a time. Defaults to 1.
                     format: int32
-                    maximum: 500.0
+                    maximum: 250.0
                     minimum: 1.0
                     type: integer
                   noReplica:
@@ -5597,7 +5597,7 @@ spec:
                           minimum: 0.0
                           type: integer
                       type: object
-                    maxItems: 256
+                    maxItems: 500
                     type: array
                   since:
                     description: |-
@@ -5679,7 +5679,7 @@ spec:
                       format: int32
                       type: integer
                   type: object
-                maxItems: 256
+                maxItems: 500
                 type: array
               newerNodeImage:
                 description: |-

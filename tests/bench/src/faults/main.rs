@@ -172,7 +172,7 @@ fn run() -> Result<ExitCode, Failure> {
     for (program, episodes) in &programs {
         match args.nodes {
             Some(count) => {
-                large_cluster::run(program, count, args.arbiters && program.path == args.ours)?
+                large_cluster::run(program, count, args.arbiters && program.path == args.ours)?;
             }
             None if args.moving => move_slots(program, *episodes, args.large)?,
             None => suffer(&args, [program, program], *episodes, &mut report)?,
