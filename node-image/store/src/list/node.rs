@@ -110,8 +110,7 @@ impl Node {
         if self.len() >= NODE_ELEMENTS_MAX || more >= plain || is_plain {
             return false;
         }
-        // Fill 7/8 of the limit. Blocks of a power of two waste 7% of an allocator page.
-        let bytes = ((self.bytes() + block::entry_bytes(more)) * 8).div_ceil(7);
+        let bytes = self.bytes() + block::entry_bytes(more);
         match limits.list_max_listpack_size {
             // As in Redis, a size limit still applies when the limit is an element count.
             count @ 1.. => self.len() < count as usize && bytes <= node_bytes_max(-2),
