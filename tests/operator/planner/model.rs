@@ -214,6 +214,7 @@ impl World {
             "spec": self.spec,
             // What the planner's object reads back.
             "status": {
+                "shards": self.pods.keys().filter(|pod| pod.ends_with("-0")).count(),
                 "nodeImage": self.carried.node_image.as_deref().unwrap_or_default(),
                 "backup": self.agent.status.backup,
                 "bootstrap": self.agent.status.bootstrap,
