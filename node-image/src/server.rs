@@ -49,7 +49,6 @@ pub struct EventLoop {
     events: Events,
     /// The events of this turn, including those from I/O threads.
     ready: Vec<Ready>,
-    group: socket::Group,
     mailbox: Receiver<ToCore>,
     scratch: Box<[u8]>,
     /// A listener may have more connections than the last turn accepted.
@@ -68,7 +67,6 @@ impl EventLoop {
             poll,
             events: Events::with_capacity(1024),
             ready: Vec::new(),
-            group: socket::Group::default(),
             mailbox,
             scratch: vec![0; READ_BYTES].into_boxed_slice(),
             to_accept: false,
@@ -182,9 +180,6 @@ impl EventLoop {
             self.accept_all(core);
         }
         for Ready { token, readable, writable, ends } in ready.drain(..) {
-            if token.0 < CLIENT_TOKENS {
-                self.run_group(core);
-            }
             match token.0 {
                 0 => {}
                 at if LISTENERS.contains(&at) => self.accept_all(core),
@@ -208,7 +203,6 @@ impl EventLoop {
                 }
             }
         }
-        self.run_group(core);
         self.ready = ready;
         replication::read_some(core);
     }

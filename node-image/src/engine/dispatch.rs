@@ -17,7 +17,7 @@ mod fast_path;
 pub mod from_script;
 mod input;
 pub mod keys;
-pub(crate) mod prefetch;
+mod prefetch;
 mod replay;
 mod script_flags;
 pub mod spec;

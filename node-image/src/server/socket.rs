@@ -2,8 +2,6 @@
 
 use std::io::{self, Read};
 
-use holdfast_store::store::LOOK_AHEAD_MAX;
-
 use super::EventLoop;
 use super::send_budget::{self, BudgetedWriter};
 use crate::config::Name;
@@ -20,14 +18,6 @@ use crate::net::transport::Socket;
 /// Reads of one client in one turn.
 const READS_MAX: usize = 16;
 
-/// Clients are read until they have sent this much, and then their requests run.
-const GROUP_BYTES: u64 = 16 * 1024;
-
-/// Clients that were read and have not run yet, each with its bytes. Running them together lets
-/// their cache misses overlap.
-#[derive(Default)]
-pub(super) struct Group(Vec<(ClientId, u64, Drained)>);
-
 enum Drained {
     /// The socket is empty.
     Yes,
@@ -42,7 +32,7 @@ enum Drained {
 }
 
 impl EventLoop {
-    /// Reads the available input for `run_group`. `ends` means that the peer has closed its
+    /// Reads the available input and runs its requests. `ends` means that the peer has closed its
     /// side, so the EOF follows the bytes and no further event will report it.
     pub(super) fn read_client(&mut self, core: &mut Core, id: ClientId, ends: bool) {
         if defers_read(core, id) {
@@ -54,27 +44,12 @@ impl EventLoop {
         // The input may exceed the memory limit even before it is parsed.
         core.count_client(id);
         core.evict_clients();
-        let Group(group) = &mut self.group;
-        group.push((id, read, drained));
-        if group.len() == LOOK_AHEAD_MAX || group.iter().map(|it| it.1).sum::<u64>() >= GROUP_BYTES
-        {
-            self.run_group(core);
-        }
-    }
-
-    /// Runs the requests that have been read, in the order of their clients.
-    pub(super) fn run_group(&mut self, core: &mut Core) {
-        if self.group.0.len() > 1 {
-            dispatch::prefetch::across_clients(core, self.group.0.iter().map(|it| it.0));
-        }
-        for (id, read, drained) in self.group.0.drain(..) {
-            run_what_came(core, id, read, &drained);
-            check_input_size(core, id);
-            // A client that is disconnected for its own limit must not cause others to be evicted.
-            check_output_size(core, id);
-            core.count_client(id);
-            core.evict_clients();
-        }
+        run_what_came(core, id, read, &drained);
+        check_input_size(core, id);
+        // A client that is disconnected for its own limit must not cause others to be evicted.
+        check_output_size(core, id);
+        core.count_client(id);
+        core.evict_clients();
     }
 
     /// Removes a client from all state.
@@ -180,9 +155,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
 /// Reads the available input and runs what is allowed during a busy script.
 pub(super) fn read_beside_script(core: &mut Core, id: ClientId, scratch: &mut [u8]) {
     let Some((read, drained)) = take_what_came(core, id, scratch, false) else { return };
-    // It may have been read in one group with the script.
-    let unparsed = core.clients.get(id).filter(|it| !it.has_backlog).map_or(0, waiting_bytes);
-    run_what_came(core, id, read.max(unparsed as u64), &drained);
+    run_what_came(core, id, read, &drained);
     check_input_size(core, id);
 }
 

@@ -1,11 +1,8 @@
-//! Prefetches the keys of the next requests, of one client or of several, before they run.
-
-use std::ops::Range;
+//! Prefetches the keys of a pipeline's next requests before the first of them runs.
 
 use holdfast_store::store::LOOK_AHEAD_MAX;
 use holdfast_wire::resp::request::{Ahead, Limits};
 
-use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 
 /// Parses the next complete requests and prefetches their keys. The key's position is guessed; a
@@ -21,28 +18,12 @@ pub(super) fn read(
     ahead.fill(input, from, limits, LOOK_AHEAD_MAX);
     // A single request gains nothing.
     if ahead.len() > 1 {
-        core.store.look_ahead(db, ahead.requests().filter_map(|args| key_of(input, args)));
+        let keys = ahead.requests().filter_map(|args| {
+            let name = input.get(args.first()?.clone())?;
+            input.get(args.get(place_of_key(name))?.clone())
+        });
+        core.store.look_ahead(db, keys);
     }
-}
-
-/// Prefetches the keys of the clients that have sent exactly one request.
-pub(crate) fn across_clients(core: &mut Core, ids: impl Iterator<Item = ClientId>) {
-    /// Longer input is a pipeline, or its copying outweighs a cache miss.
-    const BYTES_MAX: usize = 4096;
-    let (ahead, limits) = (&mut core.read_ahead, Limits::authenticated(BYTES_MAX));
-    let mut clients = ids.filter_map(|id| core.clients.get(id)).peekable();
-    let Some(db) = clients.peek().map(|client| client.db) else { return };
-    let keys = clients.filter(|client| client.input.len() <= BYTES_MAX).filter_map(|client| {
-        ahead.fill(&client.input, client.input_start, &limits, 1);
-        let (args, _) = ahead.give().filter(|(_, end)| *end == client.input.len())?;
-        key_of(&client.input, args)
-    });
-    core.store.look_ahead(db, keys);
-}
-
-fn key_of<'a>(input: &'a [u8], args: &[Range<usize>]) -> Option<&'a [u8]> {
-    let name = input.get(args.first()?.clone())?;
-    input.get(args.get(place_of_key(name))?.clone())
 }
 
 /// The most likely position of a request's key. For the EVAL and FCALL families, it follows the
