@@ -9,7 +9,7 @@ fn bad_manifests_are_refused_with_the_name_of_the_field() {
     let world = World::new("refuses");
     let cases = [
         ("shards: 0", "spec.shards"),
-        ("shards: 251", "spec.shards"),
+        ("shards: 501", "spec.shards"),
         ("shards: three", "spec.shards"),
         ("shards: 3\nreplicasPerShard: 6", "spec.replicasPerShard"),
         ("shards: 3\nreplicas: 2", "replicas"),
