@@ -270,9 +270,10 @@ impl Node {
         let agreement = &self.in_sync.agreement;
         let Some(record) = agreement.record(self.shard) else { return };
         let announces = self.is_primary() || record.primary == self.id;
+        // Two members can follow each other, if one has missed the record that names it.
         let lacks_primary = record.is_active
             && self.primary.map_or(!self.is_member(), |id| {
-                self.peers.get(&id).is_none_or(|peer| peer.failed() || peer.lame)
+                self.peers.get(&id).is_none_or(|peer| peer.failed() || peer.lame || peer.is_replica)
             });
         let resigns = self.resigns();
         let links = self.links_where(|id| {
