@@ -19,8 +19,9 @@ mod cron;
 mod send_budget;
 pub(crate) mod socket;
 
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::{Events, Poll};
 
@@ -34,7 +35,7 @@ use crate::engine::persistence::{self, disk_events, snapshot};
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{cluster, durability, migration, replication, shutdown, time_budget};
 use crate::messages::ToCore;
-use crate::net::io_threads::Ready;
+use crate::net::io_threads::{Connection, Ready};
 use crate::net::tokens::{CLIENT_TOKENS, LISTENERS, REPLICATION_TOKENS};
 
 /// Bytes that one read asks for.
@@ -43,11 +44,16 @@ const READ_BYTES: usize = 64 * 1024;
 /// Bytes of large strings that one turn copies for commands waiting to modify them.
 const COPY_BYTES: usize = 2 * 1024 * 1024;
 
+/// How long the sockets may go unserved while the disk thread writes.
+const WRITE_WAIT_MS: u64 = 1;
+
 /// The command thread's event loop.
 pub struct EventLoop {
     poll: Poll,
     events: Events,
-    /// The events of this turn, including those from I/O threads.
+    /// Connections for which an I/O thread has an event.
+    reported: Vec<Arc<Connection>>,
+    /// The events of this turn, from both sources.
     ready: Vec<Ready>,
     mailbox: Receiver<ToCore>,
     scratch: Box<[u8]>,
@@ -66,6 +72,7 @@ impl EventLoop {
         EventLoop {
             poll,
             events: Events::with_capacity(1024),
+            reported: Vec::new(),
             ready: Vec::new(),
             mailbox,
             scratch: vec![0; READ_BYTES].into_boxed_slice(),
@@ -81,6 +88,9 @@ impl EventLoop {
     pub fn run(&mut self, core: &mut Core) -> u8 {
         loop {
             self.turn(core, None);
+            if let Some(message) = self.await_write(core) {
+                self.work(core, Some(message));
+            }
             if let Some(code) = core.exit_code {
                 // Do not accept connections that would never be served.
                 core.listeners.clear();
@@ -100,15 +110,41 @@ impl EventLoop {
         {
             tracing::warn!("failed to wait for events: {error}");
         }
+        self.work(core, None);
+    }
+
+    /// After a turn with a short AOF write, waits for the disk thread instead of the sockets. New
+    /// requests could not be answered before that write anyway. So they share the next write, and
+    /// the next send to each replica (group commit).
+    fn await_write(&mut self, core: &Core) -> Option<ToCore> {
+        if core.exit_code.is_some() || !persistence::held_output::awaits_short_write(core) {
+            return None;
+        }
+        let deadline = Instant::now() + self.may_wait(core, Some(WRITE_WAIT_MS));
+        loop {
+            let left = deadline.checked_duration_since(Instant::now())?;
+            match self.mailbox.recv_timeout(left).ok()? {
+                ToCore::Io(ready) => self.reported.extend(ready),
+                message => return Some(message),
+            }
+        }
+    }
+
+    /// The part of a turn that follows the wait. If a message ended the wait, it is `first`, and
+    /// the replies that it releases leave before more requests are read.
+    fn work(&mut self, core: &mut Core, first: Option<ToCore>) {
         let mut watch = Stopwatch::start(core.latency.counts_turns);
         core.now_ms = unix_ms() as i64;
         core.shared.stats.core_tick_ms.set(core.now_ms);
         core.turn_began_at = core.log.end();
-        self.read_mailbox(core);
+        let has_polled = first.is_none();
+        self.read_mailbox(core, first);
         cluster::deliver_published(core);
         write_lease::on_turn(core);
         watch.passed("mailbox");
-        self.serve_sockets(core);
+        if has_polled {
+            self.serve_sockets(core);
+        }
         accept::route_held(core);
         watch.passed("sockets");
         Self::resume_clients(core);
@@ -124,6 +160,7 @@ impl EventLoop {
 
     fn may_wait(&self, core: &Core, wait_ms: Option<u64>) -> Duration {
         let busy = !core.to_read.is_empty()
+            || !self.reported.is_empty()
             || self.to_accept
             || !core.to_resume.is_empty()
             || !core.to_flush.is_empty()
@@ -149,8 +186,8 @@ impl EventLoop {
         Duration::from_millis(left.min(wait_ms.unwrap_or(u64::MAX)).min(1000))
     }
 
-    fn read_mailbox(&mut self, core: &mut Core) {
-        while let Ok(message) = self.mailbox.try_recv() {
+    fn read_mailbox(&mut self, core: &mut Core, first: Option<ToCore>) {
+        for message in first.into_iter().chain(self.mailbox.try_iter()) {
             match message {
                 ToCore::Bus(message) => cluster::on_message(core, message),
                 ToCore::Disk(message) => disk_events::on_message(core, message),
@@ -159,9 +196,7 @@ impl EventLoop {
                     Err(error) => out.error(error.as_str()),
                 }),
                 ToCore::Mounted(change) => mounted::on_change(core, change),
-                ToCore::Io(ready) => {
-                    self.ready.extend(ready.iter().filter_map(|one| one.take_event()));
-                }
+                ToCore::Io(ready) => self.reported.extend(ready),
                 ToCore::Signal { is_interrupt } => shutdown::on_signal(core, is_interrupt),
             }
             core.end_unit();
@@ -171,7 +206,8 @@ impl EventLoop {
     fn serve_sockets(&mut self, core: &mut Core) {
         let mut ready = std::mem::take(&mut self.ready);
         // First, so that no request overtakes the EOF of the link to the primary.
-        ready.splice(..0, self.events.iter().map(Ready::of));
+        ready.extend(self.events.iter().map(Ready::of));
+        ready.extend(self.reported.drain(..).filter_map(|one| one.take_event()));
         self.events.clear();
         for id in std::mem::take(&mut core.to_read) {
             self.read_client(core, id, true);
@@ -233,7 +269,7 @@ impl EventLoop {
         dispatch::serve_touched(core);
         core.end_unit();
         eviction::on_turn(core);
-        cron::give_back_memory(core, watch.elapsed());
+        cron::give_back_memory(core, watch);
         core.store.copy_on(COPY_BYTES, core.now_ms);
         defrag::on_turn(core);
         shutdown::on_turn(core);
@@ -285,7 +321,7 @@ impl EventLoop {
     /// Sends the replies that may be sent, before the process exits.
     fn last_words(&mut self, core: &mut Core) {
         // The disk thread's last answers release replies.
-        self.read_mailbox(core);
+        self.read_mailbox(core, None);
         write_lease::give_up(core);
         let waiting: Vec<ClientId> = core.clients.iter().map(|client| client.id).collect();
         for id in waiting {

@@ -15,6 +15,7 @@ use crate::engine::core::Core;
 use crate::engine::keyspace::{defrag, eviction};
 use crate::engine::persistence::{self, snapshot};
 use crate::engine::stats::command_stats::{Totals, full_name};
+use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{config_reload, dispatch, migration, replication, standalone};
 use crate::messages::shared::report::{CommandTotals, Report};
 use crate::net::transport;
@@ -89,12 +90,12 @@ fn expire_keys(core: &mut Core, hz: i64) {
 
 /// Does one slice of lazy freeing. A busy turn may spend proportionally more on it. An idle turn
 /// spends little, because the next one follows immediately.
-pub(super) fn give_back_memory(core: &mut Core, turn_took: Duration) {
+pub(super) fn give_back_memory(core: &mut Core, watch: &Stopwatch) {
     if !core.store.has_buried() {
         return;
     }
     let began = Instant::now();
-    let share = (turn_took / 4).clamp(RECLAIM_MIN, RECLAIM_MAX);
+    let share = (watch.elapsed() / 4).clamp(RECLAIM_MIN, RECLAIM_MAX);
     while core.store.reclaim(RECLAIM_STEPS) && began.elapsed() < share {}
     core.latency.note(Event::LazyFree, core.now_ms, began.elapsed());
 }

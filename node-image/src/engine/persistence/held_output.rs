@@ -32,6 +32,9 @@ const REFUSED_MS_MAX: i64 = 3000;
 /// After this long without a release, the disk is reported as stalled and reads stop waiting.
 const STALLED_MS: i64 = 5000;
 
+/// Writing this much takes less time than waking the disk thread does.
+const SHORT_WRITE_BYTES: u64 = 8 * 1024;
+
 /// The held output and the log offsets it waits for.
 #[derive(Debug, Default)]
 pub(super) struct HeldOutput {
@@ -86,6 +89,18 @@ fn is_refused(core: &Core) -> bool {
     let (aof, mark) = (&core.persistence.aof, &core.persistence.mark);
     aof.failed.is_none()
         && (aof.refused.is_some() || (mark.is_pending() && mark.failure().is_some()))
+}
+
+/// True if the last turn started a write that should end within microseconds, and that all further
+/// replies depend on. Beside a long write or an fsync, it pays to run the next requests.
+pub(crate) fn awaits_short_write(core: &Core) -> bool {
+    let aof = &core.persistence.aof;
+    aof.open
+        && aof.policy != Fsync::Always
+        && aof.given > core.turn_began_at
+        && (1..=SHORT_WRITE_BYTES).contains(&complete_end(core).saturating_sub(aof.written))
+        && !is_refused(core)
+        && !is_stalled(core)
 }
 
 fn is_held(client: &Client, released: u64) -> bool {

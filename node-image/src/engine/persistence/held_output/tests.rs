@@ -255,3 +255,27 @@ fn a_filler_behind_the_effects_of_a_turn_goes_to_the_disk_without_waiting_for_a_
     assert_eq!(world.appended().1, Some(world.core.log.end()));
     assert!(!persistence::wants_turn(&world.core));
 }
+
+#[test]
+fn the_loop_waits_only_for_a_short_write_that_it_has_just_started() {
+    let written = |policy, value: &str| {
+        let mut world = World::new(policy);
+        world.client(&[&format!("SET k {value}")]);
+        world.end_turn();
+        world
+    };
+    assert!(!awaits_short_write(&written("always", "v").core));
+    assert!(!awaits_short_write(&written("everysec", &"v".repeat(10_000)).core));
+    let ends: [fn(&mut Core); 4] = [
+        |core| on_written(core, core.log.end()),
+        |core| core.turn_began_at = core.log.end(),
+        |core| core.persistence.on_write_refused("full".into()),
+        |core| core.persistence.held.is_stalled = true,
+    ];
+    for (case, end) in ends.into_iter().enumerate() {
+        let mut world = written("everysec", "v");
+        assert!(awaits_short_write(&world.core));
+        end(&mut world.core);
+        assert!(!awaits_short_write(&world.core), "case {case}");
+    }
+}
