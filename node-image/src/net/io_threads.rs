@@ -24,6 +24,8 @@ pub use channel::{Channel, Connection};
 use super::transport::Socket;
 
 const WAKER: Token = Token(0);
+/// How many sockets a thread may serve while a request waits to be reported.
+const BATCH_SOCKETS: usize = 32;
 
 /// The poll event of one socket.
 #[derive(Debug)]
@@ -76,9 +78,10 @@ impl Worker {
         let mut connections: HashMap<Token, Arc<Connection>> = HashMap::new();
         let (mut events, mut submitted) = (Events::with_capacity(256), Vec::new());
         let mut scratch = vec![0; BUFFER_BYTES];
+        let mut batch = Batch::new();
         loop {
             let mut queue = lock(&self.queue);
-            queue.is_asleep = queue.connections.is_empty();
+            queue.is_asleep = queue.connections.is_empty() && batch.ready.is_empty();
             let timeout = (!queue.is_asleep).then_some(Duration::ZERO);
             drop(queue);
             if let Err(error) = poll.poll(&mut events, timeout)
@@ -87,30 +90,53 @@ impl Worker {
                 tracing::warn!("failed to wait for events: {error}");
             }
             lock(&self.queue).is_asleep = false;
-            let mut ready = Vec::new();
             for event in events.iter().map(Ready::of) {
                 let Some(connection) = connections.get(&event.token) else { continue };
-                ready.extend(
+                batch.add(
                     connection.serve(Some(&event), &mut scratch).then(|| Arc::clone(connection)),
                 );
             }
-            // The command thread runs these requests while the previous replies are written.
-            if !ready.is_empty() {
-                report(take(&mut ready));
-            }
             std::mem::swap(&mut lock(&self.queue).connections, &mut submitted);
+            // The command thread runs these requests while the previous replies are written.
+            if let Some(ready) = batch.take_if_due(submitted.len(), events.is_empty()) {
+                report(ready);
+            }
             for connection in submitted.drain(..) {
-                ready.extend(connection.serve(None, &mut scratch).then(|| Arc::clone(&connection)));
+                batch.add(connection.serve(None, &mut scratch).then(|| Arc::clone(&connection)));
                 if connection.is_closed() {
                     connections.remove(&connection.key);
                 } else {
                     connections.entry(connection.key).or_insert(connection);
                 }
             }
-            if !ready.is_empty() {
-                report(ready);
-            }
         }
+    }
+}
+
+/// Connections with an event to report. Waking the command thread costs more than a small request,
+/// so they accumulate while the thread has other work. It never sleeps or spins to get more.
+#[derive(Debug)]
+struct Batch<T> {
+    ready: Vec<T>,
+    /// Sockets served since the first of them.
+    served: usize,
+}
+
+impl<T> Batch<T> {
+    fn new() -> Self {
+        Self { ready: Vec::new(), served: 0 }
+    }
+
+    /// Records that a socket was served, and its event if it has one.
+    fn add(&mut self, ready: Option<T>) {
+        self.ready.extend(ready);
+        self.served += usize::from(!self.ready.is_empty());
+    }
+
+    /// `writes` sockets are about to be written. `is_quiet` means that the last poll was empty.
+    fn take_if_due(&mut self, writes: usize, is_quiet: bool) -> Option<Vec<T>> {
+        let is_due = is_quiet && writes == 0 || self.served + writes >= BATCH_SOCKETS;
+        (is_due && !self.ready.is_empty()).then(|| std::mem::replace(self, Self::new()).ready)
     }
 }
 
@@ -149,5 +175,34 @@ impl IoThreads {
     /// Lets the threads begin with what has been submitted.
     pub(crate) fn wake(&self) {
         self.workers.iter().for_each(|worker| worker.wake());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_reported_as_soon_as_the_thread_has_no_other_work() {
+        let mut batch = Batch::new();
+        for request in [1, 2] {
+            batch.add(Some(request));
+            assert_eq!(batch.take_if_due(0, false), None);
+        }
+        assert_eq!(batch.take_if_due(0, true), Some(vec![1, 2]));
+        assert_eq!(batch.take_if_due(0, true), None);
+    }
+
+    #[test]
+    fn output_to_other_clients_cannot_starve_a_request() {
+        let mut batch = Batch::new();
+        batch.add(Some(1));
+        assert_eq!(batch.take_if_due(1000, true), Some(vec![1]));
+        batch.add(Some(2));
+        let reported = (0..BATCH_SOCKETS).find_map(|_| {
+            batch.add(None);
+            batch.take_if_due(1, true)
+        });
+        assert_eq!(reported, Some(vec![2]));
     }
 }
