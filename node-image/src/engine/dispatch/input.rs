@@ -157,23 +157,26 @@ impl Batch<'_> {
         let id = self.id;
         self.fast_path.leave(core, id);
         let limits = limits_of(core, core.clients.get(id)?);
+        // The fast path avoids copying a request into an effect log that has no reader.
+        let mut run = |core: &mut Core, args: &[&[u8]]| match self.fast_path.pass(
+            core,
+            id,
+            args,
+            &mut self.reply,
+        ) {
+            Passed::No => run_request(core, id, args, &mut self.reply),
+            Passed::Yes | Passed::Look => Ran::Yes,
+        };
         match self.parser.next(self.input, self.at, &limits) {
             Ok(Step::Incomplete) => None,
             Ok(Step::Request { end }) => {
-                // A large request arrives in fragments. The fast path avoids copying it into an
-                // effect log that has no reader.
-                let ran = with_args(self.input, self.parser.args(), |args| {
-                    match self.fast_path.pass(core, id, args, &mut self.reply) {
-                        Passed::No => run_request(core, id, args, &mut self.reply),
-                        Passed::Yes | Passed::Look => Ran::Yes,
-                    }
-                });
+                let ran = with_args(self.input, self.parser.args(), |args| run(core, args));
                 self.at = if ran == Ran::Paused { self.at } else { end };
                 Some(ran)
             }
             Ok(Step::Inline { words, end }) => {
                 let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-                let ran = run_request(core, id, &args, &mut self.reply);
+                let ran = run(core, &args);
                 self.at = if ran == Ran::Paused { self.at } else { end };
                 Some(ran)
             }

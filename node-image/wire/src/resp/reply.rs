@@ -410,10 +410,18 @@ impl ReplyBuf {
 }
 
 pub(super) fn write_header(out: &mut Vec<u8>, kind: u8, len: i64) {
-    let mut digits = [0; 20];
-    out.push(kind);
-    out.extend_from_slice(decimal(len, &mut digits));
-    out.extend_from_slice(b"\r\n");
+    // Most lengths are short, and an array is stored without a call to `memcpy`.
+    let digit = |unit: i64| b'0' + (len / unit % 10) as u8;
+    match len {
+        0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        100..1000 => out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
+        _ => {
+            out.push(kind);
+            out.extend_from_slice(decimal(len, &mut [0; 20]));
+            out.extend_from_slice(b"\r\n");
+        }
+    }
 }
 
 /// The decimal digits of a number, written from the end of the buffer.
