@@ -12,6 +12,10 @@
 //! ```text
 //!   proposer   promised = b ──> quorum ── accepted = (b, record) ──> quorum ── record ──> all
 //! ```
+//!
+//! Every node that receives a new register writes nodes.conf. In a large cluster that load would
+//! delay leases, whose return needs more records. So there, a primary asks healthy members before
+//! it asks witnesses, and sends other shards only the records that differ for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +31,8 @@ use crate::ready::Send;
 
 /// How often an unanswered packet is repeated.
 const REPEAT_MS: u64 = 300;
+/// The same for an agreed record to another shard of a large cluster.
+const ANNOUNCE_MS: u64 = 2000;
 /// The longest delay after a proposal has lost to another.
 const BACKOFF_MS_MAX: u64 = 200;
 /// How long the register of a shard without known nodes is kept, in case they are met again.
@@ -48,6 +54,8 @@ struct Proposal {
     /// The confirmations that were requested before it began.
     confirms: u64,
     is_accepting: bool,
+    /// When the current phase began.
+    since: Millis,
     /// The save that has this node's own vote in the current phase.
     saved_by: Ticket,
     votes: BTreeSet<NodeId>,
@@ -63,7 +71,8 @@ pub(super) struct Agreement {
     proposal: Option<Proposal>,
     pub(super) propose_at: Millis,
     send_at: Millis,
-    /// The peers that have stored the own shard's record.
+    announce_at: Millis,
+    /// The peers that have stored the own shard's record, or one that is equivalent for them.
     informed: BTreeSet<NodeId>,
     requested: u64,
     confirmed: u64,
@@ -102,7 +111,17 @@ impl Agreement {
     }
 }
 
+/// True if the next record has the same primary, members and slots.
+fn is_renewal(old: &Record, next: &Record) -> bool {
+    let version = (old.version.0, old.version.1 + 1);
+    *next == Record { version, witnesses: next.witnesses.clone(), ..old.clone() }
+}
+
 impl Node {
+    fn is_outsider(&self, id: NodeId, record: &Record) -> bool {
+        record.member(id).is_none() && !self.is_in_own_shard(id)
+    }
+
     /// Asks for a new record, even an equal one, as proof that this node is still the primary.
     /// Returns the number for [`Node::has_confirmation`].
     pub(super) fn request_confirmation(&mut self) -> u64 {
@@ -128,8 +147,15 @@ impl Node {
         if shard == self.shard {
             let agreement = &mut self.in_sync.agreement;
             (agreement.proposal, agreement.send_at) = (None, self.now);
-            agreement.informed.clear();
             let before = agreement.record(shard).cloned();
+            let mut informed = std::mem::take(&mut agreement.informed);
+            if self.has_many_peers() && before.as_ref().is_some_and(|old| is_renewal(old, &record))
+            {
+                informed.retain(|id| self.is_outsider(*id, &record));
+                self.in_sync.agreement.informed = informed;
+            } else {
+                self.in_sync.agreement.announce_at = self.now;
+            }
             self.on_own_record(before.as_ref(), &record);
         } else if record.firm_slots().intersects(&self.slots.of(self.id)) {
             // Its claim may have arrived first, and been ignored.
@@ -237,6 +263,7 @@ impl Node {
             ballot,
             confirms: self.in_sync.agreement.requested,
             is_accepting: false,
+            since: self.now,
             saved_by: Ticket::default(),
             votes: BTreeSet::new(),
             earlier: register.accepted.clone(),
@@ -247,7 +274,8 @@ impl Node {
     fn begin_phase(&mut self, register: Register, proposal: Proposal) {
         self.store_register(self.shard, register);
         let (votes, saved_by) = (BTreeSet::from([self.id]), self.next_ticket());
-        self.in_sync.agreement.proposal = Some(Proposal { saved_by, votes, ..proposal });
+        self.in_sync.agreement.proposal =
+            Some(Proposal { since: self.now, saved_by, votes, ..proposal });
         self.in_sync.agreement.send_at = self.now;
     }
 
@@ -276,15 +304,27 @@ impl Node {
                 self.peers.get(&id).is_none_or(|peer| peer.failed() || peer.lame || peer.is_replica)
             });
         let resigns = self.resigns();
+        let is_large = self.has_many_peers();
+        let is_new = |one: &Proposal| self.now.since(one.since) < REPEAT_MS;
+        let spares_witnesses = is_large
+            && agreement.proposal.as_ref().is_some_and(is_new)
+            && self.in_sync.is_confirmed
+            && !self.has_lagging_member(record);
+        let announces_widely = !is_large || self.now >= agreement.announce_at;
         let links = self.links_where(|id| {
             let is_member = record.member(id).is_some();
-            let is_acceptor = is_member || record.witnesses.contains(&id);
+            let is_acceptor = is_member || !spares_witnesses && record.witnesses.contains(&id);
             let is_asked = agreement.proposal.as_ref().is_some_and(|one| !one.votes.contains(&id));
             let is_due = is_acceptor && (is_asked || lacks_primary)
                 || is_member && resigns
-                || announces && !agreement.informed.contains(&id);
+                || announces
+                    && !agreement.informed.contains(&id)
+                    && (announces_widely || !self.is_outsider(id, record));
             is_due && self.peers.get(&id).is_some_and(|peer| peer.kind == Kind::Ours)
         });
+        if announces && announces_widely {
+            self.in_sync.agreement.announce_at = self.now.plus(ANNOUNCE_MS);
+        }
         self.send_register(self.shard, &links, false);
     }
 

@@ -140,6 +140,11 @@ impl Node {
         self.in_sync.membership.joiners.extend(joiners);
     }
 
+    pub(super) fn has_lagging_member(&self, record: &Record) -> bool {
+        let lags = |one: &Member| one.node != self.id && self.progress(*one) == Progress::Lagging;
+        record.members.iter().any(lags)
+    }
+
     pub(super) fn has_lagging_joiner(&self) -> bool {
         self.in_sync.membership.joiners.iter().any(|one| self.progress(*one) == Progress::Lagging)
     }
