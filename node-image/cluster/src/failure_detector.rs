@@ -219,7 +219,7 @@ impl Node {
         self.now.since(self.growth.since) <= SETTLES_WITHIN_MS
     }
 
-    fn is_being_made(&self) -> bool {
+    pub(crate) fn is_being_made(&self) -> bool {
         self.slots.size() > FEW + 1
             && self.is_growing()
             && self.growth.members * 4 > self.peers.len()

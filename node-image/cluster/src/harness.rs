@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use holdfast_wire::bus::{Body, Packet, decode, encode, flags, lease, light, outcome};
+use holdfast_wire::bus::{Body, Packet, decode, encode, flags, in_sync, lease, light, outcome};
 use holdfast_wire::id::{BootId, ClusterId, NodeId};
 use holdfast_wire::slot::{Slot, SlotSet};
 
@@ -346,7 +346,7 @@ impl Net {
                 replicas.filter_map(|host| Some((host.node.as_ref()?.id(), host.offset))).collect();
         }
         facts.offset = self.hosts[at].offset;
-        facts.copy = self.hosts[at].held.copy();
+        (facts.copy, facts.commit.has_file) = (self.hosts[at].held.copy(), true);
         self.feed(at, Event::Replication(facts));
     }
 
@@ -458,7 +458,8 @@ impl Net {
     fn transmit(&mut self, at: usize, link: LinkId, frame: Vec<u8>) {
         let frame = if self.hosts[at].stock { as_stock(&frame) } else { Some(frame) };
         let Some(frame) = frame else { return };
-        if !lease::is_lease(&frame) && !outcome::is_outcome(&frame) && !light::is_light(&frame) {
+        let others = [lease::is_lease, outcome::is_outcome, light::is_light, in_sync::is_in_sync];
+        if !others.iter().any(|is| is(&frame)) {
             self.sent.push((self.now, at, decode(&frame).unwrap()));
         }
         let Some((far, far_link)) = self.hosts[at].ends.get(&link).copied() else { return };

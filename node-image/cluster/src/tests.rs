@@ -9,6 +9,7 @@ mod invalid_packets;
 mod joining;
 mod leases;
 mod migration_failover;
+mod records;
 mod replica_data;
 mod slots;
 

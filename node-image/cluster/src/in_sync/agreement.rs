@@ -15,7 +15,7 @@
 //!
 //! Every node that receives a new register writes nodes.conf. In a large cluster that load would
 //! delay leases, whose return needs more records. So there, a primary asks healthy members before
-//! it asks witnesses, and sends other shards only the records that differ for them.
+//! it asks witnesses, and sends other shards no record that only has a new version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +54,6 @@ struct Proposal {
     /// The confirmations that were requested before it began.
     confirms: u64,
     is_accepting: bool,
-    /// When the current phase began.
     since: Millis,
     /// The save that has this node's own vote in the current phase.
     saved_by: Ticket,
@@ -111,10 +110,10 @@ impl Agreement {
     }
 }
 
-/// True if the next record has the same primary, members and slots.
+/// True if the next record differs only in its version.
 fn is_renewal(old: &Record, next: &Record) -> bool {
     let version = (old.version.0, old.version.1 + 1);
-    *next == Record { version, witnesses: next.witnesses.clone(), ..old.clone() }
+    *next == Record { version, ..old.clone() }
 }
 
 impl Node {
@@ -153,7 +152,7 @@ impl Node {
             {
                 informed.retain(|id| self.is_outsider(*id, &record));
                 self.in_sync.agreement.informed = informed;
-            } else {
+            } else if !self.is_being_made() {
                 self.in_sync.agreement.announce_at = self.now;
             }
             self.on_own_record(before.as_ref(), &record);
@@ -274,8 +273,7 @@ impl Node {
     fn begin_phase(&mut self, register: Register, proposal: Proposal) {
         self.store_register(self.shard, register);
         let (votes, saved_by) = (BTreeSet::from([self.id]), self.next_ticket());
-        self.in_sync.agreement.proposal =
-            Some(Proposal { since: self.now, saved_by, votes, ..proposal });
+        self.in_sync.agreement.proposal = Some(Proposal { saved_by, votes, ..proposal });
         self.in_sync.agreement.send_at = self.now;
     }
 
@@ -311,6 +309,9 @@ impl Node {
             && self.in_sync.is_confirmed
             && !self.has_lagging_member(record);
         let announces_widely = !is_large || self.now >= agreement.announce_at;
+        // A migration's source keeps its slots closed until it has this record.
+        let sources: Vec<_> =
+            self.other_records_with(&record.slots).map(|(_, one)| one.primary).collect();
         let links = self.links_where(|id| {
             let is_member = record.member(id).is_some();
             let is_acceptor = is_member || !spares_witnesses && record.witnesses.contains(&id);
@@ -319,7 +320,7 @@ impl Node {
                 || is_member && resigns
                 || announces
                     && !agreement.informed.contains(&id)
-                    && (announces_widely || !self.is_outsider(id, record));
+                    && (announces_widely || sources.contains(&id) || !self.is_outsider(id, record));
             is_due && self.peers.get(&id).is_some_and(|peer| peer.kind == Kind::Ours)
         });
         if announces && announces_widely {

@@ -641,4 +641,13 @@ mod tests {
             assert_eq!(format_double(value), text);
         }
     }
+
+    #[test]
+    fn headers_have_their_length_in_decimal() {
+        for len in -2..1002 {
+            let mut out = Vec::new();
+            write_header(&mut out, b'$', len);
+            assert_eq!(out, format!("${len}\r\n").as_bytes());
+        }
+    }
 }
