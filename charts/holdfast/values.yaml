@@ -76,7 +76,7 @@ logging:
 # Extra arguments for `holdfast run`.
 extraArgs: []
 
-# CPU and memory of the operator. Managing a cluster of 250 shards takes about 200 MiB.
+# CPU and memory of the operator. It needs about 200 MiB for 250 shards, and 550 MiB for 500.
 resources:
   requests:
     cpu: 50m

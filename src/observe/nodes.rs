@@ -1,4 +1,4 @@
-//! Sends `HOLDFAST STATE` to every pod that has an address, concurrently.
+//! Sends `HOLDFAST STATE` to every pod that has an address, up to 128 pods all at once.
 //!
 //! A node that does not answer within one second is silent, and nothing more is concluded. A node
 //! that was silent in the last reconcile gets a shorter wait, so that it does not delay the repair
@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdfast_wire::state::NodeState;
 use redis::Value;
+use tokio::sync::Semaphore;
 
 use super::history::{ClusterHistory, LateAnswers};
 use crate::facts::{NodeView, PodFact};
@@ -24,6 +25,9 @@ const CONTROL_PORT: u16 = 16380;
 
 /// How long a node that was silent before is waited for.
 const SILENT_NODE_TIMEOUT: Duration = Duration::from_millis(150);
+
+/// Limit on the peer entries in all replies that are awaited at once. 128 pods fit.
+const PEERS_IN_FLIGHT_MAX: usize = 128 * 128;
 
 /// Where the control port of a pod is; `None` while the pod has no address.
 pub fn endpoint(cluster: &ClusterKey, pod: &PodFact) -> Option<Endpoint> {
@@ -53,7 +57,7 @@ pub(super) async fn ask_all(
             Some(answer.and_then(|state| same_pod(pod, state)))
         }
     });
-    let answers = join_all(asked).await;
+    let answers = in_window(asked.collect()).await;
     for (pod, answer) in pods.into_iter().zip(answers) {
         pod.view = match answer {
             None if pod.ip.is_empty() => NodeView::NotAsked,
@@ -75,6 +79,23 @@ pub(super) async fn ask_all(
             }
         };
     }
+}
+
+/// Runs one query for each pod, a limited number at a time. Each reply lists every node, so parsing
+/// those of a large cluster takes seconds, which must not count against the other nodes' timeouts.
+async fn in_window<T>(queries: Vec<impl Future<Output = T>>) -> Vec<T> {
+    let window = &Semaphore::new(PEERS_IN_FLIGHT_MAX.div_ceil(queries.len().max(1)));
+    let queries = queries.into_iter().map(|query| async move {
+        let mut query = std::pin::pin!(query);
+        let permit = window.acquire().await;
+        if let Ok(answer) = tokio::time::timeout(SILENT_NODE_TIMEOUT, &mut query).await {
+            return answer;
+        }
+        // The pods of a lost zone must not block the window for a second each.
+        drop(permit);
+        query.await
+    });
+    join_all(queries).await
 }
 
 /// False for a terminating pod whose container has exited. Its address may be released at any
@@ -134,4 +155,33 @@ fn same_pod(pod: &PodFact, state: NodeState) -> Result<NodeState, LinkError> {
     let address: IpAddr = pod.ip.parse().unwrap_or(IpAddr::from([0, 0, 0, 0]));
     let reason = format!("its IP address is in use by the pod with UID {}", state.pod_uid);
     Err(LinkError::Broken { address: (address, CONTROL_PORT).into(), reason })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// When each query starts, in milliseconds.
+    async fn starts(pods: usize, takes_ms: u64) -> Vec<u128> {
+        let began = Instant::now();
+        let query = |_| async move {
+            let start = began.elapsed();
+            sleep(Duration::from_millis(takes_ms)).await;
+            start.as_millis()
+        };
+        in_window((0..pods).map(query).collect()).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_pods_of_a_large_cluster_are_queried_in_groups() {
+        assert_eq!(starts(128, 10).await, [0; 128]);
+        assert_eq!(starts(1024, 10).await[..32], [[0; 16], [10; 16]].concat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_pods_leave_the_window_before_they_time_out() {
+        assert_eq!(starts(1024, 1000).await[16], 150);
+    }
 }

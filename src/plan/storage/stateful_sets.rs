@@ -64,8 +64,11 @@ pub(in crate::plan) fn orphans(observed: &Observed) -> impl Iterator<Item = &Pod
 
 /// The number of pods that a shard had before its StatefulSet was deleted to be recreated.
 pub(in crate::plan) fn former_pods(context: &Context<'_>, shard: u16) -> Option<u16> {
+    if !context.storage.status.replacing || set_of(context.observed, shard).is_some() {
+        return None;
+    }
     let pods = orphans(context.observed).filter(|pod| pod.shard == shard);
-    pods.map(|pod| pod.ordinal + 1).max().filter(|_| context.storage.status.replacing)
+    pods.map(|pod| pod.ordinal + 1).max()
 }
 
 /// The lowest ordinal of the shard that has yet to get its first claim.
