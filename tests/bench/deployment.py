@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+# The shapes without a replica and an AOF.
+SINGLE = ("bare", "tls")
+
 
 def run(*args: object) -> str:
     words = [str(arg) for arg in args]
@@ -46,12 +49,12 @@ class Server:
 
 @contextlib.contextmanager
 def start(program: str, root: Path, port: int, shape: str, is_cluster: bool) -> Iterator[Server]:
-    home, has_tls = root / str(port), shape == "tls+acl"
+    home, has_tls = root / str(port), shape.startswith("tls")
     home.mkdir()
     options = f"--bind 127.0.0.1 --dir {home} --unixsocket {home}/socket --logfile {home}/log"
     options += " --repl-diskless-sync-delay 0 --enable-debug-command local"
     options += " --cluster-enabled yes" * is_cluster
-    if shape != "bare":
+    if shape not in SINGLE:
         options += " --appendonly yes --auto-aof-rewrite-percentage 0"
     if has_tls:
         options += f" --port 0 --tls-port {port} --tls-cluster yes --tls-replication yes"
@@ -74,7 +77,7 @@ def deploy(stack: contextlib.ExitStack, program: str, root: Path, port: int, sha
     if is_cluster:
         primary.ask("CLUSTER ADDSLOTSRANGE 0 16383", "OK")
         primary.ask("CLUSTER INFO", "cluster_state:ok")
-    if shape == "bare":
+    if shape in SINGLE:
         return primary
     replica = stack.enter_context(start(program, root, port + 1, shape, is_cluster))
     if is_cluster:
