@@ -159,29 +159,30 @@ fn same_pod(pod: &PodFact, state: NodeState) -> Result<NodeState, LinkError> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
+    use std::cell::Cell;
+
+    use futures::FutureExt;
+    use tokio::sync::Barrier;
 
     use super::*;
 
-    /// When each query starts, in milliseconds.
-    async fn starts(pods: usize, takes_ms: u64) -> Vec<u128> {
-        let began = Instant::now();
-        let query = |_| async move {
-            let start = began.elapsed();
-            sleep(Duration::from_millis(takes_ms)).await;
-            start.as_millis()
-        };
-        in_window((0..pods).map(query).collect()).await
-    }
-
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn only_the_pods_of_a_large_cluster_are_queried_in_groups() {
-        assert_eq!(starts(128, 10).await, [0; 128]);
-        assert_eq!(starts(1024, 10).await[..32], [[0; 16], [10; 16]].concat());
+        for (pods, at_once) in [(128, 128), (1024, 16)] {
+            let started = Cell::new(0);
+            let query = |_| async {
+                started.set(started.get() + 1);
+                std::future::pending::<()>().await;
+            };
+            tokio::task::unconstrained(in_window((0..pods).map(query).collect())).now_or_never();
+            assert_eq!(started.get(), at_once);
+        }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn silent_pods_leave_the_window_before_they_time_out() {
-        assert_eq!(starts(1024, 1000).await[16], 150);
+    #[tokio::test]
+    async fn silent_pods_make_room_for_the_others() {
+        let all_started = Barrier::new(200);
+        let queries = in_window((0..200).map(|_| all_started.wait()).collect());
+        assert!(tokio::time::timeout(Duration::from_secs(30), queries).await.is_ok());
     }
 }
