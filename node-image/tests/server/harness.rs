@@ -39,6 +39,13 @@ impl Node {
             });
             // If another test has taken the port first, this node exits.
             std::thread::sleep(Duration::from_millis(50));
+            // It listens while it loads. Some tests send the log elsewhere.
+            eventually("the node has loaded its data or exits", || {
+                let log = server.log();
+                let last_run = log.rsplit_once("Redis version=");
+                !server.is_running()
+                    || last_run.is_none_or(|(_, it)| it.contains("Ready to accept"))
+            });
             if server.is_running() {
                 return Self { server, port, dir };
             }
