@@ -20,7 +20,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::Peer;
 
-/// Every node stores each shard's record, so a large cluster uses only this many voters as witnesses.
+/// Every node stores each shard's record, so a large cluster uses only this many witnesses.
 const WITNESSES_MAX: usize = 31;
 
 /// What a node knows about the members beyond the record.
