@@ -8,7 +8,7 @@
 //!
 //! At the end of a turn, the append-only file, the replicas and slot migrations read the effect
 //! log. Only then do the turn's replies leave, so one write and one fsync serve all clients of the
-//! turn.
+//! turn. After a short write, a turn without sockets sends those replies (`await_write`).
 //!
 //! Sockets are edge-triggered. A client that was not read to the end is put on a list, and is read
 //! again in the next turn. [`crate::net::tokens`] assigns the poll tokens.

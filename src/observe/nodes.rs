@@ -1,4 +1,4 @@
-//! Sends `HOLDFAST STATE` to every pod that has an address, up to 128 pods all at once.
+//! Sends `HOLDFAST STATE` to every pod that has an address, in groups if there are more than 128.
 //!
 //! A node that does not answer within one second is silent, and nothing more is concluded. A node
 //! that was silent in the last reconcile gets a shorter wait, so that it does not delay the repair
