@@ -118,6 +118,7 @@ fn instructions(context: &Context<'_>, has_data: bool) -> Instructions {
         cutover: settings.cutover.clone().filter(|_| load),
         keys: settings.loaded_keys.unwrap_or(0),
         open: settings.stage == BootstrapStage::Opening,
+        ..Instructions::default()
     }
 }
 

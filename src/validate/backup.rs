@@ -66,7 +66,7 @@ pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
 fn cutover(text: &str) -> Cutover {
     let pause = text.split_whitespace().find_map(|word| word.strip_prefix("pause=")?.parse().ok());
     let full = text.split_whitespace().any(|word| word == "full");
-    Cutover { id: text.to_owned(), full, pause_seconds: pause.unwrap_or(0) }
+    Cutover { id: text.to_owned(), full, pause_seconds: pause.unwrap_or(0), force: false }
 }
 
 pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSettings {

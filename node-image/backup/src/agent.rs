@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use holdfast_node::config::secrets::hex;
-use holdfast_wire::backup_agent::{Instructions, Job, Settings, State};
+use holdfast_wire::backup_agent::{Instructions, Job, REVISION, Settings, State};
 use ring::hmac;
 
 use crate::error::{Reason, Result, lock};
@@ -42,7 +42,7 @@ pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
     let agent = Agent {
         settings: settings.clone(),
         nodes: Nodes::new(settings),
-        state: Mutex::default(),
+        state: Mutex::new(State { revision: REVISION, ..State::default() }),
         tasks: Mutex::default(),
         load: Meter::default(),
     };

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
-use holdfast_wire::backup_agent::{Location, RecoveryJob, Settings};
+use holdfast_wire::backup_agent::{Location, REVISION, RecoveryJob, Settings};
 
 use crate::archive::Catalog;
 use crate::error::{Reason, Result};
@@ -40,6 +40,9 @@ enum Command {
         settings: String,
         #[arg(long)]
         bind: Option<IpAddr>,
+        /// The settings have fields of this revision of the protocol.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(..=i64::from(REVISION)))]
+        needs_revision: Option<u32>,
     },
 }
 
@@ -57,7 +60,7 @@ struct StoreArgs {
 
 impl From<StoreArgs> for Location {
     fn from(StoreArgs { url, endpoint, region }: StoreArgs) -> Self {
-        Self { url, endpoint, region, credentials_dir: None }
+        Self { url, endpoint, region, credentials_dir: None, key_file: None }
     }
 }
 
@@ -93,7 +96,7 @@ fn run(command: Command) -> Result {
             println!("{}", restore::verify(&store, &selection, &Meter::default())?);
             Ok(())
         }
-        Command::Agent { settings, bind } => {
+        Command::Agent { settings, bind, .. } => {
             let settings: Settings = serde_json::from_str(&settings)
                 .map_err(|error| Reason::InvalidSettings.error(error))?;
             let listen =

@@ -9,11 +9,17 @@
 //! ```
 //!
 //! The signature is the HMAC-SHA256 of the nonce and the JSON with the control password, in
-//! hexadecimal. An agent can be older than the operator, so every field has a default.
+//! hexadecimal. An agent can be older than the operator, so every field has a default. A new field
+//! of [`Settings`] is left out while it has its default, because a changed argument restarts the pod.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
+
+/// The revision of this protocol. The agent of 0.2.0 reports 0, and ignores the fields that are
+/// marked with a later revision. It refuses to start with the argument `--needs-revision`.
+pub const REVISION: u32 = 1;
 
 /// What an agent is started with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +65,9 @@ pub struct Location {
     pub region: Option<String>,
     /// A directory with one file for each credential.
     pub credentials_dir: Option<String>,
+    /// An age identity file. Its first key encrypts, and each one decrypts. Revision 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_file: Option<String>,
 }
 
 /// See [`Job::Backup`].
@@ -111,6 +120,9 @@ pub struct ImportJob {
     pub server_name: Option<String>,
     /// Never use PSYNC.
     pub scan_only: bool,
+    /// Copy the source once and open the cluster, without following it. Revision 1.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub once: bool,
 }
 
 /// The desired state of a running agent.
@@ -129,6 +141,12 @@ pub struct Instructions {
     pub open: bool,
     /// The cluster opens only if it still has this many keys.
     pub keys: u64,
+    /// By ID, whether a backup is exempt from retention. Others stay as they are. Revision 1.
+    pub keep: BTreeMap<String, bool>,
+    /// The IDs of the backups to delete from the store. Revision 1.
+    pub delete: BTreeSet<String>,
+    /// Identifies the user's consent to give up an import's copy and start again. Revision 1.
+    pub recopy: Option<String>,
 }
 
 /// One backup to take or to verify.
@@ -158,6 +176,8 @@ pub struct Cutover {
     pub full: bool,
     /// Pause the source's writers for this long, unless it is 0.
     pub pause_seconds: u32,
+    /// Open with the copy as it is, although it cannot be compared with the source. Revision 1.
+    pub force: bool,
 }
 
 /// Why something has failed.
@@ -202,12 +222,16 @@ pub struct StoredBackup {
     pub completed_ms: i64,
     /// Its size in the store.
     pub stored_bytes: u64,
+    /// Retention does not delete it.
+    pub is_kept: bool,
 }
 
 /// What an agent reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct State {
+    /// The agent's [`REVISION`].
+    pub revision: u32,
     /// The instructions that it follows.
     pub instructions: Instructions,
     /// By [`Task::key`], the tasks that have started.
@@ -216,6 +240,11 @@ pub struct State {
     pub backups: Option<BTreeMap<String, StoredBackup>>,
     /// The first and the last Unix time in milliseconds of each period that can be restored.
     pub windows: Vec<(i64, i64)>,
+    /// Every write before this Unix time can be restored. While nothing is written, it is later than
+    /// the end of the last window.
+    pub archived_ms: Option<i64>,
+    /// The IDs in [`Instructions::delete`] that are no longer in the store.
+    pub deleted: BTreeSet<String>,
     /// By activity, the errors that are being retried.
     pub failures: BTreeMap<String, Failure>,
     /// A restore or an import.

@@ -20,6 +20,9 @@ pub struct LogMark {
     /// The slots of which the shard has all keys.
     #[serde(with = "as_ranges")]
     pub slots: SlotSet,
+    /// The primary is shutting down without a successor, and accepts no more writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_final: bool,
 }
 
 /// The reply to `HOLDFAST POSITION`.

@@ -51,6 +51,7 @@ impl Mounts {
                 .credentials_secret
                 .as_ref()
                 .map(|name| self.secret("credentials", name)),
+            key_file: None,
         }
     }
 }
@@ -113,5 +114,6 @@ fn import(desired: &Import, mounts: &mut Mounts) -> Job {
         tls_dir: tls.secret_name.map(|name| mounts.secret("source-tls", &name)),
         server_name: tls.server_name,
         scan_only: desired.scan_only,
+        once: false,
     })
 }

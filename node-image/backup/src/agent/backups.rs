@@ -21,7 +21,12 @@ fn entry(manifest: &Manifest) -> (String, StoredBackup) {
     let Manifest { started_ms, completed_ms, .. } = *manifest;
     (
         manifest.id.clone(),
-        StoredBackup { started_ms, completed_ms, stored_bytes: manifest.stored_bytes() },
+        StoredBackup {
+            started_ms,
+            completed_ms,
+            stored_bytes: manifest.stored_bytes(),
+            is_kept: false,
+        },
     )
 }
 

@@ -103,6 +103,7 @@ fn append(core: &mut Core) {
         previous_ms,
         epoch: core.shared.bus.state().config_epoch,
         slots: whole_slots(core),
+        is_final: false,
     });
     if let Some((name, mark)) = core.replication.marks.header() {
         super::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", name, &mark]));
