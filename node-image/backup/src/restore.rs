@@ -3,9 +3,11 @@
 //! A shard's snapshot and stream include slots that it was importing, and delete those that it gave
 //! away. So shards are never merged: each is replayed alone, and only its own slots are taken.
 
+mod files;
 mod replay;
 mod select;
 
+pub(crate) use files::read_files;
 pub(crate) use select::{Selection, find_cluster, select};
 
 use holdfast_store::rdb::{Item, Reader};
@@ -13,11 +15,11 @@ use holdfast_store::value::Value;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
 use crate::error::{Error, Result};
-use crate::format::{OBJECT_BYTES_MAX, Snapshot};
+use crate::format::Snapshot;
 use crate::meter::Meter;
 use crate::mutant::Mutant;
 use crate::scratch::limits;
-use crate::store::{Bucket, Store, in_parallel};
+use crate::store::Store;
 use crate::target::Sink;
 
 /// An RDB reader whose errors name where the bytes come from.
@@ -123,31 +125,6 @@ pub(crate) fn restore(
                 meter.add(share, 0);
             }
         }
-    }
-    Ok(filter.keys)
-}
-
-/// Returns the number of keys.
-pub(crate) fn read_files(
-    bucket: &Bucket,
-    paths: &[String],
-    sink: &mut dyn Sink,
-    meter: &Meter,
-    now_ms: i64,
-) -> Result<u64> {
-    let sizes: Vec<u64> = paths.iter().map(|path| bucket.size(path)).collect::<Result<_>>()?;
-    meter.start(sizes.iter().sum(), "reading the RDB files".to_owned());
-    let mut filter = Filter { sink, slots: SlotSet::full(), now_ms, keys: 0 };
-    for (path, size) in paths.iter().zip(sizes) {
-        let mut rdb = Rdb::new(path.clone());
-        let read =
-            |start: u64| bucket.range(path, start..size.min(start + OBJECT_BYTES_MAX as u64));
-        in_parallel((0..size).step_by(OBJECT_BYTES_MAX), read, |bytes| {
-            let bytes = bytes?;
-            meter.add(bytes.len() as u64, bytes.len() as u64);
-            rdb.feed(&bytes, |item| filter.item(item)).map(|()| true)
-        })?;
-        rdb.finish()?;
     }
     Ok(filter.keys)
 }
