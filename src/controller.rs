@@ -21,6 +21,7 @@ use kube::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::resources::CertificatePolicy;
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::{Caches, FirstLists, start};
 use crate::runtime::events::Events;
@@ -97,6 +98,16 @@ pub fn identity(pod_name: Option<String>) -> String {
 pub async fn run(
     client: Client,
     options: Options,
+    stopped: watch::Receiver<bool>,
+) -> Result<(), ControllerError> {
+    run_with_policy(client, options, CertificatePolicy::default(), stopped).await
+}
+
+/// The same as [`run`], but a spec that requests other certificates than these is invalid.
+pub async fn run_with_policy(
+    client: Client,
+    options: Options,
+    certificates: CertificatePolicy,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), ControllerError> {
     let metrics = Arc::new(Metrics::default());
@@ -120,7 +131,7 @@ pub async fn run(
         metrics.leader.set(1);
         let ended = tokio::select! {
             why = leadership.keep() => Some(why),
-            () = lead(&client, &options, &metrics, &leadership) => None,
+            () = lead(&client, &options, &certificates, &metrics, &leadership) => None,
             _ = stopped.wait_for(|stop| *stop) => None,
         };
         metrics.leader.set(0);
@@ -147,6 +158,7 @@ async fn release_lease(leadership: &lease::Leadership) {
 async fn lead(
     client: &Client,
     options: &Options,
+    certificates: &CertificatePolicy,
     metrics: &Arc<Metrics>,
     leadership: &Arc<lease::Leadership>,
 ) {
@@ -169,6 +181,7 @@ async fn lead(
         links: Arc::new(Links::new(wake.clone())),
         leadership: Arc::clone(leadership),
         defaults: options.defaults.clone(),
+        certificates: certificates.clone(),
         node_access: options.node_access,
         is_openshift,
         events: Events::new(options.lease.identity.clone()),

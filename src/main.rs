@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use holdfast::controller::{self, Namespaces, Options};
+use holdfast::resources::CertificatePolicy;
 use holdfast::runtime::lease::LeaseSettings;
 use holdfast::runtime::logging::{self, LogFormat};
 use holdfast::runtime::terminal::exit_code;
@@ -89,6 +90,13 @@ struct RunArgs {
     /// Leave the user and group IDs of new clusters to the platform. Defaults to true on OpenShift.
     #[arg(long)]
     openshift: Option<bool>,
+    /// ClusterIssuers that a RedisCluster may use, separated by commas. `*` allows all.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
+    allowed_cluster_issuers: Vec<String>,
+    /// Names that a RedisCluster may add to its certificate, separated by commas. `*.DOMAIN` allows
+    /// those below a domain, and `*` all. `{namespace}` is the cluster's namespace.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_value = "*")]
+    allowed_certificate_names: Vec<String>,
     /// Address on which to serve /metrics, /livez and /readyz. `[::]:PORT` serves IPv4 too, and
     /// falls back to IPv4 alone where IPv6 is disabled.
     #[arg(long, default_value = "127.0.0.1:8080")]
@@ -159,6 +167,7 @@ async fn check(args: RunArgs) -> Result<(), String> {
 }
 
 async fn run(args: RunArgs) -> Result<(), String> {
+    let certificates = certificate_policy(&args);
     let (client, options) = connect(args).await?;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     tokio::spawn(async move {
@@ -170,7 +179,9 @@ async fn run(args: RunArgs) -> Result<(), String> {
         }
         stop.send_replace(true);
     });
-    controller::run(client, options, stopped).await.map_err(|e| e.to_string())
+    controller::run_with_policy(client, options, certificates, stopped)
+        .await
+        .map_err(|e| e.to_string())
 }
 
 async fn wait_for_signal() -> std::io::Result<&'static str> {
@@ -180,6 +191,12 @@ async fn wait_for_signal() -> std::io::Result<&'static str> {
         _ = terminate.recv() => Ok("SIGTERM"),
         _ = interrupt.recv() => Ok("SIGINT"),
     }
+}
+
+fn certificate_policy(args: &RunArgs) -> CertificatePolicy {
+    let [cluster_issuers, names] = [&args.allowed_cluster_issuers, &args.allowed_certificate_names]
+        .map(|list| list.iter().filter(|entry| !entry.is_empty()).cloned().collect());
+    CertificatePolicy { cluster_issuers, names }
 }
 
 fn options(args: RunArgs, default_namespace: &str) -> Result<Options, String> {
@@ -246,6 +263,18 @@ mod tests {
         assert_eq!(split("host:5000/node:1.0"), of("host:5000/node", "1.0"));
         assert!(split("host:5000/node").is_err());
         assert!(split("node").is_err());
+    }
+
+    #[test]
+    fn an_empty_list_allows_no_certificate_and_an_absent_one_all() {
+        let of = |flags: &[&str]| match Cli::parse_from([&["x", "run"], flags].concat()).command {
+            Command::Run(args) => Some(certificate_policy(&args)),
+            _ => None,
+        };
+        assert_eq!(of(&[]), Some(CertificatePolicy::default()));
+        let policy =
+            of(&["--allowed-cluster-issuers=", "--allowed-certificate-names=a,b"]).unwrap();
+        assert_eq!((policy.cluster_issuers.len(), policy.names.len()), (0, 2));
     }
 
     #[test]

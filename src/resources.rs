@@ -25,6 +25,7 @@ mod users;
 
 pub(crate) use agent::agent_client_port;
 pub use agent::{AGENT_PROGRAM, agent_name, agent_names, agent_objects, backup_directory};
+pub use certificate::CertificatePolicy;
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
 pub(crate) use config_map::{backlog_in, directive_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};

@@ -43,6 +43,15 @@ openshift: auto
 # `false`, or `auto` to follow `crds.install`.
 userRoles: auto
 
+certificates:
+  # The ClusterIssuers that `spec.tls.issuerRef` may name. `*` allows all, and `[]` none. Write an
+  # issuer of another API group as `KIND.GROUP/NAME`. A namespace's own Issuers are always allowed.
+  allowedClusterIssuers: ["*"]
+  # The names that `spec.tls.dnsNames`, `spec.tls.commonName` and `spec.networking.external.domain`
+  # may add to a requested certificate. `*` allows all, `*.DOMAIN` those below a domain, and `[]`
+  # only the cluster's own Services. `{namespace}` stands for the cluster's namespace.
+  allowedNames: ["*"]
+
 crds:
   # Install and upgrade the CustomResourceDefinition. Uninstalling the release never deletes it,
   # because that would delete all clusters.

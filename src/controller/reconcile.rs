@@ -44,7 +44,8 @@ pub async fn reconcile(
     published: &mut PublishState,
 ) -> Result<Option<Pass>, ReconcileError> {
     let Some(mut observation) = observe::observe(ctx, key, history).await? else { return Ok(None) };
-    let (cluster, faults) = validate_partially(&observation.object, &ctx.defaults);
+    let (cluster, mut faults) = validate_partially(&observation.object, &ctx.defaults);
+    faults.extend(ctx.certificates.violations(&cluster));
     let (mut plan, faults) = match ctx.shelves.fault_of(key) {
         Some(unreadable) => (Plan::default(), vec![unreadable]),
         None if faults.is_empty() => {

@@ -1,21 +1,30 @@
 //! The cert-manager Certificate: one for all names of the nodes, valid for servers and clients.
 
+mod policy;
+
 use serde_json::json;
 
 use super::{Kind, Object, common_labels, metadata, nodes_name, service};
 use crate::validate::ValidatedCluster;
+pub use policy::CertificatePolicy;
 
-/// `None` where no issuer is named.
-pub(super) fn certificate(cluster: &ValidatedCluster) -> Option<Object> {
-    let tls = cluster.tls.as_ref()?;
+/// The names of the pods and the Services.
+fn service_names(cluster: &ValidatedCluster) -> Vec<String> {
     let ValidatedCluster { namespace, cluster_domain, .. } = cluster;
-    let name = nodes_name(&cluster.name);
-    let mut names = vec![format!("*.{name}.{namespace}.svc.{cluster_domain}")];
+    let mut names =
+        vec![format!("*.{}.{namespace}.svc.{cluster_domain}", nodes_name(&cluster.name))];
     let by_role = service::by_role(cluster).into_iter().map(|service| service.name);
     for service in [cluster.name.clone()].into_iter().chain(by_role) {
         names.push(format!("{service}.{namespace}.svc.{cluster_domain}"));
         names.extend([format!("{service}.{namespace}.svc"), service]);
     }
+    names
+}
+
+/// `None` where no issuer is named.
+pub(super) fn certificate(cluster: &ValidatedCluster) -> Option<Object> {
+    let tls = cluster.tls.as_ref()?;
+    let (name, mut names) = (nodes_name(&cluster.name), service_names(cluster));
     names.extend(cluster.external.domain.iter().map(|domain| format!("*.{domain}")));
     for name in &tls.dns_names {
         if !names.contains(name) {

@@ -53,6 +53,12 @@ checkov.io/skip1: CKV_K8S_38=an operator works through the API server
 {{- if kindIs "bool" .Values.openshift }}
 - --openshift={{ .Values.openshift }}
 {{- end }}
+{{- $certificates := .Values.certificates | default dict }}
+{{- range $flag, $list := dict "cluster-issuers" $certificates.allowedClusterIssuers "certificate-names" $certificates.allowedNames }}
+{{- if and (kindIs "slice" $list) (not (has "*" $list)) }}
+- {{ printf "--allowed-%s=%s" $flag (join "," $list) | quote }}
+{{- end }}
+{{- end }}
 {{- end -}}
 
 {{- define "holdfast.pod" -}}
