@@ -28,6 +28,11 @@ spec:
       jsonPath: .status.sizeBytes
       name: Bytes
       type: integer
+    - description: Exempt from retention
+      jsonPath: .status.kept
+      name: Kept
+      priority: 1
+      type: boolean
     - description: Time since creation
       jsonPath: .metadata.creationTimestamp
       name: Age
@@ -71,7 +76,13 @@ spec:
                   credentialsSecret:
                     description: |-
                       A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
-                      `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                      `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+                      the pod's workload identity.
+                    type: string
+                  encryptionSecret:
+                    description: |-
+                      A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+                      decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
                     type: string
                   endpoint:
                     description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
@@ -88,6 +99,14 @@ spec:
               directory:
                 description: The cluster's directory in the store.
                 type: string
+              failedAt:
+                description: When it failed.
+                type: string
+              kept:
+                description: |-
+                  The store exempts it from retention. Set the annotation `holdfast.dev/keep` to `true` or
+                  `false` to change that.
+                type: boolean
               message:
                 default: ''
                 description: What it is doing or waiting for, or why it has failed.
@@ -122,6 +141,11 @@ spec:
                 type: object
               reason:
                 description: Why it has failed, in one word.
+                type: string
+              refusal:
+                description: |-
+                  Why the annotation `holdfast.dev/keep` or `holdfast.dev/delete-backup` cannot be carried
+                  out, and what to do.
                 type: string
               sizeBytes:
                 description: Its compressed size.

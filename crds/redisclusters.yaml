@@ -267,7 +267,13 @@ spec:
                       credentialsSecret:
                         description: |-
                           A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                          `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+                          the pod's workload identity.
+                        type: string
+                      encryptionSecret:
+                        description: |-
+                          A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+                          decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
                         type: string
                       endpoint:
                         description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
@@ -292,10 +298,12 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Labels in addition to those of `podTemplate`.
+                        description: Labels in addition to those of `podTemplate`. The operator's own labels take precedence.
                         type: object
                       resources:
-                        description: CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi.
+                        description: |-
+                          CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi. A
+                          point-in-time restore requests the memory of a full shard.
                         properties:
                           limits:
                             additionalProperties:
@@ -331,8 +339,14 @@ spec:
                     type: string
                   schedule:
                     description: |-
-                      When to create a RedisBackup, as a cron expression in UTC: `0 3 * * *` or `@daily`. The
-                      first one is created at once. By default, backups are taken only on demand.
+                      When to create a RedisBackup, in the syntax of a CronJob: `0 3 * * *` or `@daily`. The first
+                      one is created at once, and a failed one is retried. By default, backups are taken only on
+                      demand.
+                    type: string
+                  timeZone:
+                    description: |-
+                      The time zone of `schedule`, as an IANA name such as `Europe/Berlin`. A time that the clocks
+                      skip is due when they change, and one that they repeat is due once. Defaults to UTC.
                     type: string
                 required:
                 - destination
@@ -369,7 +383,13 @@ spec:
                               credentialsSecret:
                                 description: |-
                                   A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
-                                  `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                                  `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+                                  the pod's workload identity.
+                                type: string
+                              encryptionSecret:
+                                description: |-
+                                  A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+                                  decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
                                 type: string
                               endpoint:
                                 description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
@@ -387,6 +407,11 @@ spec:
                         - paths
                         - source
                         type: object
+                      once:
+                        description: |-
+                          Copies the source once and opens the cluster, without a cutover. Stop the writers first. It
+                          needs neither PSYNC nor keyspace notifications. Defaults to false.
+                        type: boolean
                       passwordSecretRef:
                         description: The user's password. By default none is sent.
                         properties:
@@ -463,10 +488,12 @@ spec:
                       labels:
                         additionalProperties:
                           type: string
-                        description: Labels in addition to those of `podTemplate`.
+                        description: Labels in addition to those of `podTemplate`. The operator's own labels take precedence.
                         type: object
                       resources:
-                        description: CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi.
+                        description: |-
+                          CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi. A
+                          point-in-time restore requests the memory of a full shard.
                         properties:
                           limits:
                             additionalProperties:
@@ -513,7 +540,13 @@ spec:
                           credentialsSecret:
                             description: |-
                               A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+                              `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+                              the pod's workload identity.
+                            type: string
+                          encryptionSecret:
+                            description: |-
+                              A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+                              decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
                             type: string
                           endpoint:
                             description: The URL of an S3-compatible or Azure service. Defaults to the provider's.
@@ -5338,9 +5371,14 @@ spec:
                 description: The backups and the times that can be restored. Absent without `spec.backup`.
                 properties:
                   archiveLagSeconds:
-                    description: The age of the newest second that can be restored. Absent unless `continuous` is set.
+                    description: For how long writes may not have been archived. Absent unless `continuous` is set.
                     format: int64
                     type: integer
+                  archivedUntil:
+                    description: |-
+                      Every write before this time is archived. While nothing is written, it is later than the
+                      end of the last window.
+                    type: string
                   directory:
                     default: ''
                     description: The cluster's directory in the store.
@@ -5430,6 +5468,25 @@ spec:
                         format: int32
                         type: integer
                     type: object
+                  reimport:
+                    description: Whether the agent has taken the last `kubectl holdfast reimport`.
+                    properties:
+                      message:
+                        default: ''
+                        description: A summary, or the error.
+                        type: string
+                      request:
+                        default: ''
+                        description: The annotation's value.
+                        type: string
+                      succeeded:
+                        default: false
+                        description: Whether it has succeeded.
+                        type: boolean
+                    type: object
+                  specHash:
+                    description: A hash of the `spec.bootstrap` that was loaded, to recognize later edits.
+                    type: string
                   stage:
                     default: Pending
                     description: '`Pending`, `Loading`, `Opening` or `Completed`.'

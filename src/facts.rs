@@ -25,6 +25,7 @@ pub use set_state::SetState;
 
 #[doc(hidden)]
 pub use crate::compat::facts::*;
+pub(crate) use backup::too_old;
 pub(crate) use irregular::misattributed;
 pub(crate) use placement::LostHost;
 pub(crate) use voters::{Domain, Voters};

@@ -160,8 +160,8 @@ pub fn plan(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     plan
 }
 
-/// The plan for an invalid spec: only failover, the repair of the voters, and deletion. A mistyped
-/// option must not leave a cluster without a primary.
+/// The plan for an invalid spec: only failover, of the backup agent too, the repair of the voters,
+/// and deletion. A mistyped option must not leave a cluster without a primary.
 pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) -> Plan {
     let mut plan = Plan::default();
     if cluster.paused || observed.deleting && deletion::delete(cluster, observed, &mut plan) {
@@ -174,5 +174,6 @@ pub fn plan_for_invalid_spec(cluster: &ValidatedCluster, observed: &Observed) ->
             arbiters::change_voters(&context, true, &mut plan);
         }
     }
+    backup::release_stranded_agent(observed, &mut plan);
     plan
 }

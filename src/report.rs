@@ -123,7 +123,8 @@ pub fn report(
     keep_volatile_figures(&standing, &mut status);
     let mut events = events::events(&standing, &status, outcome);
     events.extend(incidents);
-    events.extend(outcome.done.iter().filter_map(backup::event));
+    events.extend(outcome.done.iter().filter_map(|step| backup::event(step, &observed.backups)));
+    events.extend(backup::gap_events(standing.backup.as_ref(), status.backup.as_ref()));
     events.extend(conflicts.map(|message| events::note(true, "NameConflict", message)));
     events.extend(events::of_deletion(observed, outcome));
     events.extend(placement::majority_event(&standing, &status));

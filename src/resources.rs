@@ -23,10 +23,10 @@ mod service_account;
 mod stateful_set;
 mod users;
 
-pub(crate) use agent::agent_client_port;
 pub use agent::{AGENT_PROGRAM, agent_name, agent_names, agent_objects, backup_directory};
-pub use certificate::CertificatePolicy;
+pub(crate) use agent::{agent_client_port, agent_objects_keeping};
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
+pub use certificate::CertificatePolicy;
 pub(crate) use config_map::{backlog_in, directive_in, revision_in};
 pub use config_map::{configuration, lacks_tls, max_memory_in};
 pub use connection::{Connection, connection, connection_name};

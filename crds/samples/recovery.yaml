@@ -11,5 +11,6 @@ spec:
         url: s3://example-backups/redis
         region: eu-west-1
         credentialsSecret: s3
+        encryptionSecret: backup-key
       cluster: orders
       targetTime: "2026-05-01T12:30:00Z"

@@ -11,8 +11,14 @@ use super::StoreLocation;
 /// Annotation of a RedisBackup: whenever its value changes, the backup is verified.
 pub const ANNOTATION_VERIFY: &str = "holdfast.dev/verify";
 /// Annotation of a cluster: whenever its value changes, its import tries a cutover. The words
-/// `full` and `pause=SECONDS` in it are options.
+/// `full`, `force` and `pause=SECONDS` in it are options.
 pub const ANNOTATION_CUTOVER: &str = "holdfast.dev/cutover";
+/// Annotation of a cluster: whenever its value changes, its import may give up its copy once.
+pub const ANNOTATION_REIMPORT: &str = "holdfast.dev/reimport";
+/// Annotation of a RedisBackup: `true` exempts the backup from retention, and `false` ends that.
+pub const ANNOTATION_KEEP: &str = "holdfast.dev/keep";
+/// Annotation of a RedisBackup: `true` deletes the backup from the store, and then the object.
+pub const ANNOTATION_DELETE_BACKUP: &str = "holdfast.dev/delete-backup";
 /// Label of a RedisBackup that the operator has created, and deletes when it expires.
 pub const LABEL_SCHEDULED: &str = "holdfast.dev/scheduled";
 
@@ -51,6 +57,13 @@ pub const LABEL_SCHEDULED: &str = "holdfast.dev/scheduled";
         description = "Size in the store"
     ),
     printcolumn(
+        name = "Kept",
+        type_ = "boolean",
+        json_path = ".status.kept",
+        priority = 1,
+        description = "Exempt from retention"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp",
@@ -80,6 +93,30 @@ impl RedisBackup {
     pub fn phase(&self) -> BackupPhase {
         self.status.as_ref().map(|status| status.phase).unwrap_or_default()
     }
+
+    /// The value of [`ANNOTATION_KEEP`]. A mistyped one keeps the backup.
+    pub(crate) fn keep_request(&self) -> Option<bool> {
+        self.annotations().get(ANNOTATION_KEEP).map(|value| value != "false")
+    }
+
+    pub(crate) fn has_delete_request(&self) -> bool {
+        self.annotations().get(ANNOTATION_DELETE_BACKUP).is_some_and(|value| value == "true")
+    }
+}
+
+impl RedisBackupStatus {
+    /// The command that deletes the backup with this ID without its cluster.
+    pub(crate) fn delete_command(&self, id: &str) -> String {
+        let store = self.destination.clone().unwrap_or_default();
+        let options = [("endpoint", store.endpoint), ("region", store.region)]
+            .map(|(flag, value)| value.map(|text| format!(" --{flag} {text}")).unwrap_or_default());
+        format!(
+            "holdfast backup delete {}{} --cluster {} --backup {id}",
+            store.url.as_deref().unwrap_or("DIRECTORY"),
+            options.concat(),
+            self.directory.as_deref().unwrap_or_default()
+        )
+    }
 }
 
 /// The phase of a backup.
@@ -94,7 +131,7 @@ pub enum BackupPhase {
     Running,
     /// It can be restored.
     Completed,
-    /// It is not tried again.
+    /// It is not tried again. The schedule creates another RedisBackup instead.
     Failed,
     /// It is no longer in the store.
     Expired,
@@ -120,6 +157,17 @@ pub struct RedisBackupStatus {
     /// When it was completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<String>,
+    /// When it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_at: Option<String>,
+    /// The store exempts it from retention. Set the annotation `holdfast.dev/keep` to `true` or
+    /// `false` to change that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kept: bool,
+    /// Why the annotation `holdfast.dev/keep` or `holdfast.dev/delete-backup` cannot be carried
+    /// out, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
     /// Its compressed size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<i64>,
@@ -189,7 +237,11 @@ pub struct BackupStatus {
     pub last_scheduled: Option<String>,
     /// The newest 16 periods in which every second can be restored, oldest first.
     pub windows: Vec<RecoveryWindow>,
-    /// The age of the newest second that can be restored. Absent unless `continuous` is set.
+    /// Every write before this time is archived. While nothing is written, it is later than the
+    /// end of the last window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_until: Option<String>,
+    /// For how long writes may not have been archived. Absent unless `continuous` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_lag_seconds: Option<i64>,
 }
@@ -240,6 +292,12 @@ pub struct BootstrapStatus {
     /// The last cutover that was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cutover: Option<RequestResult>,
+    /// Whether the agent has taken the last `kubectl holdfast reimport`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reimport: Option<RequestResult>,
+    /// A hash of the `spec.bootstrap` that was loaded, to recognize later edits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spec_hash: Option<String>,
 }
 
 /// A Unix time as RFC 3339, in whole seconds.

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use holdfast_wire::backup_agent::State;
+
 use crate::act::{self, ActError, PublishState};
 use crate::api::BootstrapStage;
 use crate::observe::{self, ClusterHistory, Observation, ObserveError};
+use crate::plan::backup::has_agent;
 use crate::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use crate::report::{report, report_invalid};
 use crate::resources::agent_name;
@@ -82,22 +85,32 @@ fn agent_poll(
     plan: &Plan,
 ) -> Option<Duration> {
     let (settings, state) = (&cluster.backups, observation.observed.backups.state());
+    if cluster.hibernate {
+        return has_agent(cluster, &observation.observed).then_some(Duration::from_millis(500));
+    }
     agent_name(cluster)?;
     let refused = state.and_then(|state| Some(&state.refused_cutover.as_ref()?.0));
-    let is_cutting_over = settings.cutover.as_ref().is_some_and(|one| Some(&one.id) != refused);
+    let is_new = state.is_some_and(|state| state.revision > 0);
+    let cutover = settings.cutover.as_ref().filter(|cutover| is_new || !cutover.force);
+    let is_cutting_over = cutover.is_some_and(|one| Some(&one.id) != refused);
     let is_continuous = settings.backup.iter().any(|backup| backup.continuous);
     let poll_ms = match (settings.stage, state) {
         (_, None) => 2000,
         // Writers are waiting.
         (BootstrapStage::Opening, _) => 100,
         (BootstrapStage::Loading, Some(state)) if is_cutting_over && state.lag.is_some() => 100,
-        (BootstrapStage::Completed, Some(state))
-            if state.instructions.tasks.is_empty() && plan.steps.is_empty() =>
-        {
+        (BootstrapStage::Completed, Some(state)) if !has_work(state) && plan.steps.is_empty() => {
             (state.backups.is_none() || is_continuous && state.windows.is_empty())
                 .then_some(2000)?
         }
         _ => 1000,
     };
     Some(Duration::from_millis(poll_ms))
+}
+
+fn has_work(State { instructions, backups, .. }: &State) -> bool {
+    let mut stored = backups.iter().flatten();
+    !instructions.tasks.is_empty()
+        || !instructions.delete.is_empty()
+        || stored.any(|(id, one)| instructions.keep.get(id) == Some(&!one.is_kept))
 }

@@ -18,6 +18,8 @@ pub struct BackupFacts {
     pub agent: Option<AgentFact>,
     /// Why that pod does not run.
     pub obstacle: Option<Obstacle>,
+    /// For how long the cluster has had no data pods, as far as this operator remembers.
+    pub without_nodes_ms: u64,
 }
 
 /// The pod of a backup agent.
@@ -35,6 +37,12 @@ pub struct AgentFact {
     pub state: Option<State>,
     /// The answer is from this observation.
     pub is_fresh: bool,
+    /// It has a deletion timestamp.
+    pub is_deleting: bool,
+    /// It is being deleted, and its kubelet does not act.
+    pub is_stranded: bool,
+    /// Its program has exited because it does not know an argument.
+    pub rejects_arguments: bool,
 }
 
 impl BackupFacts {
@@ -45,6 +53,9 @@ impl BackupFacts {
     /// Why there is no state.
     pub(crate) fn silence(&self) -> String {
         match &self.obstacle {
+            _ if self.agent.as_ref().is_some_and(|agent| agent.rejects_arguments) => {
+                too_old("encryptionSecret and import.once")
+            }
             Some(obstacle) if obstacle.reason.contains(crate::resources::AGENT_PROGRAM) => {
                 "the node image has no backup agent; update it with kubectl holdfast restart"
                     .to_owned()
@@ -53,4 +64,12 @@ impl BackupFacts {
             None => "waiting for the agent's pod to start and respond".to_owned(),
         }
     }
+}
+
+/// The message for a feature that the agent of 0.2.0 lacks.
+pub(crate) fn too_old(feature: &str) -> String {
+    format!(
+        "the node image is too old for {feature}; update it with spec.image or kubectl holdfast \
+         restart"
+    )
 }

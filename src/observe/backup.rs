@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::State;
+use k8s_openapi::api::core::v1::Pod;
 
 use super::Observation;
 use super::kube::pod_fact_in;
@@ -16,15 +17,23 @@ use crate::validate::bootstrap_stage;
 /// One lost request does not change the conditions.
 const STATE_AGE_MAX: Duration = Duration::from_secs(30);
 
+/// How long after its grace period a pod may still be confirmed as terminated.
+const CONFIRMATION_MS: i64 = 5000;
+
+/// The exit code of an agent that does not know `--needs-revision`.
+const USAGE_ERROR: i32 = 2;
+
 #[derive(Default)]
 pub(super) struct BackupHistory {
     /// The last answer, with its pod's uid.
     answer: Option<(String, Instant, State)>,
     obstacles: Obstacles,
+    without_nodes_since: Option<Instant>,
 }
 
 impl BackupHistory {
-    /// The agent is asked only if `has_time`, so that it cannot delay a failover.
+    /// The agent is asked only if `has_time`, so that it cannot delay a failover. An answer
+    /// renews its mandate to delete from the store, so a pod that will be replaced is never asked.
     pub(super) async fn observe(
         &mut self,
         ctx: &OperatorContext,
@@ -42,35 +51,46 @@ impl BackupHistory {
                 cache.clusters().into_iter().filter(|one| one.namespace == key.namespace);
             facts.origin = neighbours.find_map(|cluster| cache.get(&cluster, name));
         }
+        let since = self.without_nodes_since.unwrap_or_else(Instant::now);
+        self.without_nodes_since = observed.pods.is_empty().then_some(since);
+        facts.without_nodes_ms =
+            self.without_nodes_since.map_or(0, |since| since.elapsed().as_millis() as u64);
         let [bootstrap, backup] = agent_names(&key.name);
         let name =
             if bootstrap_stage(object) == BootstrapStage::Completed { backup } else { bootstrap };
         let set =
             observed.objects.iter().find(|one| one.kind == Kind::StatefulSet && one.name == name);
-        let Some(set) = set else { return facts };
-        let pod =
-            ctx.shelves.pods.get(key, &format!("{name}-0")).and_then(|pod| pod_fact_in(&pod, 0));
+        let live = ctx.shelves.pods.get(key, &format!("{name}-0"));
+        let pod = live.as_ref().and_then(|pod| pod_fact_in(pod, 0));
         let suspect = match &pod {
             Some(pod) if pod.ready => None,
             Some(pod) => Suspect::of_pod(ctx, key, pod),
-            None => Some(Suspect::new(ObstacleKind::PodRefused, "StatefulSet", &name, &set.uid)),
+            None => set
+                .map(|set| Suspect::new(ObstacleKind::PodRefused, "StatefulSet", &name, &set.uid)),
         };
         facts.obstacle =
             self.obstacles.refresh(ctx, key, suspect.into_iter().collect(), has_time).await.pop();
-        let Some(pod) = pod.filter(|pod| !pod.deleting) else { return facts };
-        let is_outdated =
-            set.live["spec"]["template"]["metadata"]["labels"][LABEL_REVISION] != pod.revision;
+        let Some((pod, live)) = pod.zip(live).filter(|(pod, _)| set.is_some() || pod.deleting)
+        else {
+            return facts;
+        };
+        let is_outdated = set.is_some_and(|set| {
+            set.live["spec"]["template"]["metadata"]["labels"][LABEL_REVISION] != pod.revision
+        });
+        // Before a hibernation, its last answers have the end of the archive.
+        let is_last = object.spec.hibernate && set.is_none();
+        let is_current = !is_outdated && (!pod.deleting || is_last);
         let mut is_fresh = false;
         if let Some(password) = &observation.control_password
             && has_time
-            && pod.ready
-            && !is_outdated
+            && (pod.ready || is_last)
+            && is_current
             && let Ok(state) = agent::exchange(&pod.ip, password, None).await
         {
             (self.answer, is_fresh) = (Some((pod.uid.clone(), Instant::now(), state)), true);
         }
         self.answer
-            .take_if(|(uid, at, _)| is_outdated || *uid != pod.uid || at.elapsed() > STATE_AGE_MAX);
+            .take_if(|(uid, at, _)| !is_current || *uid != pod.uid || at.elapsed() > STATE_AGE_MAX);
         let state = self.answer.as_ref().map(|(.., state)| state.clone());
         facts.agent = Some(AgentFact {
             name: pod.name,
@@ -79,7 +99,62 @@ impl BackupHistory {
             is_outdated,
             state,
             is_fresh,
+            is_deleting: pod.deleting,
+            is_stranded: is_stranded(&live, observed.at_ms),
+            rejects_arguments: exit_code(&live) == Some(USAGE_ERROR),
         });
         facts
+    }
+}
+
+/// Kubernetes marks the pods of a lost Kubernetes node as not ready before it evicts them, and
+/// their containers still seem to run. The agent has no readiness probe that could do the same.
+fn is_stranded(pod: &Pod, now_ms: i64) -> bool {
+    let Some(deadline) = &pod.metadata.deletion_timestamp else { return false };
+    let deadline_ms = deadline.0.as_millisecond();
+    let deleted_ms = deadline_ms - pod.metadata.deletion_grace_period_seconds.unwrap_or(0) * 1000;
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let unready = conditions.find(|one| one.type_ == "Ready" && one.status != "True");
+    let unready_ms =
+        unready.and_then(|one| Some(one.last_transition_time.as_ref()?.0.as_millisecond()));
+    let mut containers = pod.status.iter().flat_map(|one| one.container_statuses.iter().flatten());
+    let is_lost = unready_ms.is_some_and(|ms| ms + CONFIRMATION_MS <= deleted_ms)
+        && containers.any(|container| container.ready);
+    // After a forced deletion, only a finalizer is left.
+    deleted_ms < deadline_ms && (is_lost || now_ms >= deadline_ms + CONFIRMATION_MS)
+}
+
+fn exit_code(pod: &Pod) -> Option<i32> {
+    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
+    let agent = containers.iter().find(|container| container.name == "agent")?;
+    let mut states = agent.state.iter().chain(&agent.last_state);
+    states.find_map(|state| Some(state.terminated.as_ref()?.exit_code))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::api::ms_of;
+
+    #[test]
+    fn only_a_pod_whose_kubelet_is_gone_loses_its_grace_period() {
+        let time = |second: u8| format!("2026-05-01T00:00:{second:02}Z");
+        // It is deleted at second 20.
+        let is = |unready_at, seems_ready: bool, now| {
+            let at = time(unready_at);
+            let pod = json!({
+                "metadata": {"deletionTimestamp": time(50), "deletionGracePeriodSeconds": 30},
+                "status": {
+                    "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": at}],
+                    "containerStatuses": [{"name": "agent", "ready": seems_ready}],
+                },
+            });
+            is_stranded(&serde_json::from_value(pod).unwrap(), ms_of(&time(now)).unwrap())
+        };
+        assert!(is(10, true, 20), "evicted from a lost Kubernetes node");
+        assert!(!is(20, true, 49) && !is(10, false, 49), "its kubelet is stopping it");
+        assert!(is(20, true, 55), "overdue");
     }
 }

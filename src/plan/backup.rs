@@ -4,22 +4,29 @@
 //! the cluster was recorded as empty, and opens it only after the data was recorded as complete.
 //! These steps never affect `Ready`.
 
+mod requests;
+mod schedule;
 mod status;
 
 use std::fmt;
 
-use holdfast_wire::backup_agent::Instructions;
+use holdfast_wire::backup_agent::{Instructions, State};
 use kube::ResourceExt;
+use serde_json::Value;
 
-use super::{Context, Plan, Step};
-use crate::api::{
-    BackupPhase, BootstrapStage, LABEL_SCHEDULED, RedisBackup, RedisBackupStatus, second_of,
+use super::hibernation::{Stage, stage};
+use super::{Context, Plan, Step, WaitingFor};
+use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
+use crate::facts::{ObjectFact, Observed};
+use crate::resources::{
+    Kind, Object, agent_client_port, agent_name, agent_names, agent_objects_keeping,
 };
-use crate::resources::{Object, agent_client_port, agent_name, agent_objects};
-use crate::validate::{ValidatedCluster, fnv64};
+use crate::validate::ValidatedCluster;
+pub(crate) use schedule::due;
 
-/// How many failed RedisBackups of the schedule are kept.
-const FAILED_KEPT: usize = 3;
+/// How long the agent outlives the nodes of a hibernating cluster. It uploads every 3 s, and the
+/// status must show the result.
+const LAST_UPLOAD_MS: u64 = 6000;
 
 /// A step about backups.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +35,8 @@ pub enum BackupStep {
     Instruct(String, Instructions),
     /// Deletes the agent's outdated pod, by name and uid.
     ReplaceAgent(String, String),
+    /// Deletes the agent's pod without waiting for its lost kubelet, by name and uid.
+    ForceDeleteAgent(String, String),
     /// Creates the RedisBackup of this name for the schedule.
     Create(String),
     /// Writes the status of a RedisBackup, by name and uid.
@@ -41,6 +50,7 @@ impl fmt::Display for BackupStep {
         match self {
             Self::Instruct(..) => f.write_str("instruct the backup agent"),
             Self::ReplaceAgent(name, _) => write!(f, "delete the outdated Pod {name}"),
+            Self::ForceDeleteAgent(name, _) => write!(f, "force-delete Pod {name}"),
             Self::Create(name) => write!(f, "create RedisBackup {name}"),
             Self::Status(name, _, status) => {
                 write!(f, "mark RedisBackup {name} as {:?}", status.phase)
@@ -50,27 +60,57 @@ impl fmt::Display for BackupStep {
     }
 }
 
-/// The time and the name of the RedisBackup that is due, such as `cache-20260501-0300-1f6e`. A new
-/// store and a recreated cluster give another name, so that they get a backup at once.
-pub(crate) fn due(cluster: &ValidatedCluster, now_ms: i64) -> Option<(String, String)> {
-    let time = second_of(cluster.backups.due_ms(now_ms)?);
-    let place = cluster.backups.backup.as_ref()?.destination.place();
-    let suffix = fnv64(format!("{}{place}", cluster.uid).as_bytes()) as u16;
-    let name = format!(
-        "{}-{:.13}-{suffix:04x}",
-        cluster.name,
-        time.replace(['-', ':'], "").replace('T', "-")
-    );
-    Some((time, name))
+impl From<BackupStep> for Step {
+    fn from(step: BackupStep) -> Self {
+        Self::Backup(Box::new(step))
+    }
 }
 
 pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
-    agent_objects(context.cluster, context.cluster_id, context.observed.backups.origin.as_deref())
+    let (cluster, observed) = (context.cluster, context.observed);
+    let live = agent_name(cluster).and_then(|name| set_named(observed, &name));
+    let (origin, live) = (observed.backups.origin.as_deref(), live.map(|set| &set.live));
+    agent_objects_keeping(cluster, context.cluster_id, origin, live.unwrap_or(&Value::Null))
+}
+
+fn set_named<'a>(observed: &'a Observed, name: &str) -> Option<&'a ObjectFact> {
+    observed.objects.iter().find(|one| one.kind == Kind::StatefulSet && one.name == name)
+}
+
+/// Whether the agent of `spec.backup` has a StatefulSet, or any agent has a pod.
+pub(crate) fn has_agent(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+    let [_, name] = agent_names(&cluster.name);
+    observed.backups.agent.is_some() || set_named(observed, &name).is_some()
+}
+
+/// Stops the agent of a hibernating cluster, whose nodes are gone.
+pub(super) fn stop_agent(context: &Context<'_>, plan: &mut Plan) {
+    let (cluster, observed) = (context.cluster, context.observed);
+    let [_, name] = agent_names(&cluster.name);
+    if has_agent(cluster, observed) {
+        let message = "waiting for the backup agent to finish and stop".to_owned();
+        plan.wait(WaitingFor::Hibernation, &name, message);
+    }
+    let archives = cluster.backups.backup.iter().any(|backup| backup.continuous);
+    if archives && observed.backups.without_nodes_ms < LAST_UPLOAD_MS {
+        return;
+    }
+    if let Some(set) = set_named(observed, &name) {
+        plan.steps.push(Step::DeleteObject { kind: set.kind, name, uid: set.uid.clone() });
+    }
+}
+
+/// The store is fenced against a second agent, so this needs no proof of death.
+pub(super) fn release_stranded_agent(observed: &Observed, plan: &mut Plan) {
+    if let Some(agent) = observed.backups.agent.as_ref().filter(|agent| agent.is_stranded) {
+        plan.steps.push(BackupStep::ForceDeleteAgent(agent.name.clone(), agent.uid.clone()).into());
+    }
 }
 
 pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, facts, name) =
         (context.cluster, &context.observed.backups, agent_name(context.cluster));
+    release_stranded_agent(context.observed, plan);
     // The running agent may have another destination than the spec.
     let is_edited =
         |step: &Step| matches!(step, Step::Apply(object) if Some(&object.name) == name.as_ref());
@@ -80,61 +120,68 @@ pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
     let mut steps = Vec::new();
     let has_data =
         context.observed.carried.formed && cluster.backups.stage == BootstrapStage::Completed;
-    if let Some(agent) = &facts.agent {
-        let instructions = instructions(context, has_data);
-        if agent.is_outdated {
+    match facts.agent.as_ref().filter(|agent| !agent.is_deleting) {
+        Some(agent) if agent.is_outdated => {
             steps.push(BackupStep::ReplaceAgent(agent.name.clone(), agent.uid.clone()));
-        } else if agent.is_fresh
-            && facts.state().is_some_and(|state| state.instructions != instructions)
-        {
-            steps.push(BackupStep::Instruct(agent.ip.clone(), instructions));
         }
+        Some(agent) if agent.is_fresh => steps.extend(facts.state().and_then(|state| {
+            let desired = instructions(context, has_data, state);
+            (state.instructions != desired).then(|| BackupStep::Instruct(agent.ip.clone(), desired))
+        })),
+        _ => {}
     }
     if has_data {
-        schedule(context, &mut steps);
+        schedule::plan(context, &mut steps);
         for backup in &facts.objects {
+            if requests::is_deleted(context, backup) {
+                steps.push(BackupStep::Delete(backup.name_any(), uid(backup)));
+                continue;
+            }
             let status = status::of(context, backup);
             if backup.status.as_ref() != Some(&status) {
                 steps.push(BackupStep::Status(backup.name_any(), uid(backup), Box::new(status)));
             }
         }
     }
-    plan.steps.extend(steps.into_iter().map(|step| Step::Backup(Box::new(step))));
+    plan.steps.extend(steps.into_iter().map(Step::from));
+}
+
+/// Keeps the RedisBackups' status true while a hibernation holds back edits of the spec.
+pub(super) fn while_hibernating(context: &Context<'_>, plan: &mut Plan) {
+    let is_applied = |set: &Object| {
+        set_named(context.observed, &set.name).is_some_and(|live| live.applied_hash == set.hash)
+    };
+    if context.observed.backups.state().is_none() || objects(context).last().is_some_and(is_applied)
+    {
+        backups(context, plan);
+    } else {
+        release_stranded_agent(context.observed, plan);
+    }
 }
 
 fn uid(backup: &RedisBackup) -> String {
     backup.uid().unwrap_or_default()
 }
 
-fn instructions(context: &Context<'_>, has_data: bool) -> Instructions {
+/// Only what this agent understands, because it reports nothing else back.
+fn instructions(context: &Context<'_>, has_data: bool, state: &State) -> Instructions {
     let (settings, port) = (&context.cluster.backups, agent_client_port(context.cluster));
     let pods = context.observed.pods.iter().filter(|pod| !pod.ip.is_empty());
-    let backups = context.observed.backups.objects.iter().filter(|_| has_data);
-    let load = settings.stage == BootstrapStage::Loading;
+    let backups = || context.observed.backups.objects.iter().filter(|_| has_data);
+    let served = || backups().filter(|backup| requests::can_serve(context, backup));
+    let (load, is_new) = (settings.stage == BootstrapStage::Loading, state.revision > 0);
+    // A backup waits for the end of a hibernation instead of failing.
+    let has_nodes =
+        !matches!(stage(context.cluster, context.observed), Stage::Stopping | Stage::Down);
     Instructions {
         seeds: pods.map(|pod| format!("{}:{port}", pod.ip)).collect(),
-        tasks: backups.filter_map(|backup| status::task(backup)).collect(),
+        tasks: backups().filter_map(|one| status::task(one).filter(|_| has_nodes)).collect(),
         load,
-        cutover: settings.cutover.clone().filter(|_| load),
+        cutover: settings.cutover.clone().filter(|cutover| load && (is_new || !cutover.force)),
         keys: settings.loaded_keys.unwrap_or(0),
         open: settings.stage == BootstrapStage::Opening,
-        ..Instructions::default()
+        keep: served().filter_map(|one| Some((one.id(), requests::keep(one)?))).collect(),
+        delete: served().filter(|one| requests::delete(one)).map(|one| one.id()).collect(),
+        recopy: settings.reimport.clone().filter(|_| load && is_new),
     }
-}
-
-fn schedule(context: &Context<'_>, steps: &mut Vec<BackupStep>) {
-    let (settings, all) = (&context.cluster.backups, &context.observed.backups.objects);
-    let scheduled =
-        || all.iter().rev().filter(|backup| backup.labels().contains_key(LABEL_SCHEDULED));
-    // Backups that take longer than the interval must not pile up.
-    if let Some((_, name)) = due(context.cluster, context.observed.at_ms)
-        && settings.scheduled.as_ref() != Some(&name)
-        && scheduled().all(|backup| backup.phase() > BackupPhase::Running)
-        && all.iter().all(|backup| backup.name_any() != name)
-    {
-        steps.push(BackupStep::Create(name));
-    }
-    let of = |phase| scheduled().filter(move |backup| backup.phase() == phase);
-    let old = of(BackupPhase::Expired).chain(of(BackupPhase::Failed).skip(FAILED_KEPT));
-    steps.extend(old.map(|backup| BackupStep::Delete(backup.name_any(), uid(backup))));
 }

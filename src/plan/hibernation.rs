@@ -8,6 +8,8 @@
 //! A StatefulSet scales by ordinal, so the primaries move to ordinal 0. They stop last and start
 //! first. A replica, whose volume lacks the last writes, thus never runs while its primary is down.
 //!
+//! The backup agent stops after the primaries, so that it archives their last writes.
+//!
 //! The mark is an annotation on each StatefulSet. While any has it, this module replaces the
 //! ordinary planner, so that the nodes start with the settings that wrote their files.
 
@@ -20,7 +22,9 @@ use super::step::{FailoverMode, Step};
 use super::switchover::is_busy;
 use super::topology::{Leader, Member};
 use super::waiting::WaitingFor;
-use super::{Context, Plan, external, failover, join, objects, open_slots, presence, replicas};
+use super::{
+    Context, Plan, backup, external, failover, join, objects, open_slots, presence, replicas,
+};
 use crate::api::PersistenceMode;
 use crate::facts::{Observed, StatefulSetFact};
 use crate::resources::{Kind, revision_in};
@@ -39,8 +43,8 @@ pub(crate) enum Stage {
 }
 
 pub(crate) fn stage(cluster: &ValidatedCluster, observed: &Observed) -> Stage {
-    let is_down = observed.pods.is_empty() && sets(observed).all(|set| set.replicas == 0);
     let is_marked = observed.carried.formed && sets(observed).any(is_marked);
+    let is_down = has_no_nodes(observed) && !(is_marked && backup::has_agent(cluster, observed));
     match (cluster.hibernate, is_marked) {
         (true, _) if is_down => Stage::Down,
         (true, true) => Stage::Stopping,
@@ -61,8 +65,11 @@ pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
         }
         Stage::Waking if needs_edits(context) => return false,
         Stage::Waking => wake(context, plan),
-        Stage::Stopping => stop(context, plan),
-        Stage::Down => {}
+        Stage::Stopping if !has_no_nodes(context.observed) => stop(context, plan),
+        Stage::Stopping | Stage::Down => backup::stop_agent(context, plan),
+    }
+    if context.cluster.hibernate {
+        backup::while_hibernating(context, plan);
     }
     objects::ownership(context, plan);
     plan.waiting_on.sort();
@@ -126,6 +133,10 @@ pub(super) fn pods_while_waking(context: &Context<'_>, shard: u16) -> Option<u16
 
 fn sets(observed: &Observed) -> impl Iterator<Item = &StatefulSetFact> {
     observed.stateful_sets.iter().filter(|set| !set.deleting)
+}
+
+fn has_no_nodes(observed: &Observed) -> bool {
+    observed.pods.is_empty() && sets(observed).all(|set| set.replicas == 0)
 }
 
 fn is_marked(set: &StatefulSetFact) -> bool {

@@ -1,4 +1,7 @@
-//! `backup`, `backups`, `verify-backup` and `cutover`.
+//! The commands for backups and imports.
+
+mod import;
+mod stored;
 
 use std::time::{Duration, Instant};
 
@@ -8,12 +11,11 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::operations::annotate;
 use super::table::{bar, bytes, plain, table};
 use super::{PluginError, Session, Wait, api_error};
 use crate::api::{
-    ANNOTATION_CUTOVER, ANNOTATION_VERIFY, BackupPhase, BootstrapStage, RedisBackup,
-    RedisBackupSpec, RedisBackupStatus, RedisClusterStatus, TransferProgress,
+    ANNOTATION_KEEP, ANNOTATION_VERIFY, BackupPhase, RedisBackup, RedisBackupSpec,
+    RedisBackupStatus, RedisClusterStatus, TransferProgress,
 };
 use crate::runtime::terminal::Printer;
 
@@ -26,6 +28,9 @@ pub(super) enum BackupCommand {
         /// Name of the RedisBackup. Defaults to the cluster's name and the time.
         #[arg(long)]
         backup_name: Option<String>,
+        /// Exempt the backup from retention.
+        #[arg(long)]
+        keep: bool,
         #[command(flatten)]
         wait: Wait,
     },
@@ -41,6 +46,23 @@ pub(super) enum BackupCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Exempt a backup from retention.
+    KeepBackup {
+        /// Name of the RedisBackup.
+        backup: String,
+        /// Let retention delete the backup again.
+        #[arg(long)]
+        clear: bool,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Delete a backup from the store, and then its RedisBackup.
+    DeleteBackup {
+        /// Name of the RedisBackup.
+        backup: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
     /// Finish an import: drain the source, compare contents, and admit clients.
     Cutover {
         /// Name of the RedisCluster.
@@ -51,6 +73,17 @@ pub(super) enum BackupCommand {
         /// Block the source's writers for this long with CLIENT PAUSE. Otherwise stop them first.
         #[arg(long, value_name = "SECONDS")]
         pause_source: Option<u32>,
+        /// Open with the copy as it is, if the source is gone or has lost its data. Writes that the
+        /// copy lacks are lost.
+        #[arg(long, conflicts_with_all = ["full", "pause_source"])]
+        force: bool,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Let an import delete its copy and start again, after the source has lost data.
+    Reimport {
+        /// Name of the RedisCluster.
+        name: String,
         #[command(flatten)]
         wait: Wait,
     },
@@ -58,31 +91,59 @@ pub(super) enum BackupCommand {
 
 pub(super) async fn run(session: &Session, command: BackupCommand) -> Result<(), PluginError> {
     match command {
-        BackupCommand::Backup { name, backup_name, wait } => {
-            take(session, name, backup_name, &wait).await
+        BackupCommand::Backup { name, backup_name, keep, wait } => {
+            take(session, name, backup_name, keep, &wait).await
         }
         BackupCommand::Backups { name } => list(session, name.as_deref()).await,
         BackupCommand::VerifyBackup { backup, wait } => verify(session, &backup, &wait).await,
-        BackupCommand::Cutover { name, full, pause_source, wait } => {
-            let (full, pause) = (if full { " full" } else { "" }, pause_source.unwrap_or(0));
-            cut_over(session, &name, &format!("{} pause={pause}{full}", Timestamp::now()), &wait)
-                .await
+        BackupCommand::KeepBackup { backup, clear, wait } => {
+            stored::keep(session, &backup, !clear, &wait).await
         }
+        BackupCommand::DeleteBackup { backup, wait } => {
+            stored::delete(session, &backup, &wait).await
+        }
+        BackupCommand::Cutover { name, full, pause_source, force, wait } => {
+            import::cut_over(session, &name, full, pause_source.unwrap_or(0), force, &wait).await
+        }
+        BackupCommand::Reimport { name, wait } => import::reimport(session, &name, &wait).await,
     }
 }
 
 impl Session {
-    fn backups(&self) -> Api<RedisBackup> {
+    pub(super) fn backups(&self) -> Api<RedisBackup> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    async fn backup(&self, name: &str) -> Result<(String, RedisBackupStatus), PluginError> {
-        let backup = self
-            .backups()
-            .get(name)
-            .await
-            .map_err(api_error(format!("read RedisBackup {name}")))?;
-        Ok((backup.spec.cluster, backup.status.unwrap_or_default()))
+    async fn backup(&self, name: &str) -> Result<RedisBackup, PluginError> {
+        self.backups().get(name).await.map_err(api_error(format!("read RedisBackup {name}")))
+    }
+
+    async fn backup_status(&self, name: &str) -> Result<RedisBackupStatus, PluginError> {
+        Ok(self.backup(name).await?.status.unwrap_or_default())
+    }
+
+    /// `None` removes the annotation.
+    async fn annotate_backup(
+        &self,
+        name: &str,
+        key: &str,
+        value: Option<&str>,
+    ) -> Result<(), PluginError> {
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
+        let patched = self.backups().patch(name, &PatchParams::default(), &patch).await;
+        patched.map(drop).map_err(api_error(format!("annotate RedisBackup {name}")))
+    }
+
+    /// Whether a cluster's agent uses the directory that has this backup.
+    async fn is_served(&self, backup: &RedisBackup) -> Result<bool, PluginError> {
+        let (name, status) = (&backup.spec.cluster, backup.status.clone().unwrap_or_default());
+        let cluster = self.clusters().get_opt(name).await;
+        let current =
+            cluster.map_err(api_error(format!("read RedisCluster {name}")))?.and_then(|one| {
+                Some((one.status?.backup?.directory, one.spec.backup?.destination.place()))
+            });
+        let own = status.directory.zip(status.destination.map(|store| store.place()));
+        Ok(current.is_some() && current == own)
     }
 }
 
@@ -136,6 +197,8 @@ pub(super) fn summary(status: &RedisClusterStatus) -> Vec<(&'static str, String)
         let lag = load.lag.as_ref().map(|lag| format!(" (lag: {lag})")).unwrap_or_default();
         lines.push(("Bootstrap", progress_line(&load.message, load.progress.as_ref()) + &lag));
     }
+    let ignored = status.conditions.iter().find(|condition| condition.reason == "EditIgnored");
+    lines.extend(ignored.map(|condition| ("Warning", condition.message.clone())));
     if let Some(backup) = &status.backup {
         lines.push((
             "Last backup",
@@ -152,6 +215,7 @@ async fn take(
     session: &Session,
     cluster: String,
     name: Option<String>,
+    keep: bool,
     wait: &Wait,
 ) -> Result<(), PluginError> {
     if session.cluster(&cluster).await?.spec.backup.is_none() {
@@ -159,12 +223,19 @@ async fn take(
     }
     let name =
         name.unwrap_or_else(|| format!("{cluster}-{}", Timestamp::now().strftime("%Y%m%d-%H%M%S")));
-    let backup = RedisBackup::new(&name, RedisBackupSpec { cluster });
+    let mut backup = RedisBackup::new(&name, RedisBackupSpec { cluster });
+    if keep {
+        backup.annotations_mut().insert(ANNOTATION_KEEP.to_owned(), "true".to_owned());
+    }
     let created = session.backups().create(&PostParams::default(), &backup).await;
     created.map_err(api_error(format!("create RedisBackup {name}")))?;
     follow(session, wait, async || {
-        let (_, status) = session.backup(&name).await?;
+        let status = session.backup_status(&name).await?;
         match status.phase {
+            BackupPhase::Completed if keep && !status.kept => match status.refusal {
+                Some(why) => refuse(format!("RedisBackup {name} is complete, but not kept: {why}")),
+                None => Ok(Outcome::Busy("exempting the backup from retention".to_owned())),
+            },
             BackupPhase::Completed => {
                 Ok(Outcome::Done(format!("RedisBackup {name} is complete ({})", size(&status))))
             }
@@ -199,9 +270,13 @@ async fn list(session: &Session, only: Option<&str>) -> Result<(), PluginError> 
         clusters.filter_map(|one| Some((one.name_any(), one.status?.backup?.windows))).collect();
     let row = |backup: &RedisBackup| {
         let status = backup.status.clone().unwrap_or_default();
-        let note = match (status.phase, &status.verification) {
-            (BackupPhase::Completed, Some(result)) if result.succeeded => "verified".to_owned(),
-            (BackupPhase::Completed, _) => String::new(),
+        let is_verified = status.verification.as_ref().is_some_and(|result| result.succeeded);
+        let marks = [status.kept.then_some("kept"), is_verified.then_some("verified")];
+        let note = match (&status.refusal, status.phase) {
+            (Some(why), _) => why.clone(),
+            (_, BackupPhase::Completed) => {
+                marks.into_iter().flatten().collect::<Vec<_>>().join(", ")
+            }
             _ => progress_line(&status.message, status.progress.as_ref()),
         };
         let (phase, started) =
@@ -230,22 +305,16 @@ async fn list(session: &Session, only: Option<&str>) -> Result<(), PluginError> 
 }
 
 async fn verify(session: &Session, name: &str, wait: &Wait) -> Result<(), PluginError> {
-    let (cluster, status) = session.backup(name).await?;
-    let current = session.cluster(&cluster).await.ok().and_then(|one| {
-        Some((one.status?.backup?.directory, one.spec.backup?.destination.place()))
-    });
-    let own = status.directory.zip(status.destination.map(|store| store.place()));
-    if status.phase == BackupPhase::Completed && current != own {
+    let backup = session.backup(name).await?;
+    if backup.phase() == BackupPhase::Completed && !session.is_served(&backup).await? {
         return refuse(format!(
             "no running cluster uses the store of RedisBackup {name}; use holdfast backup verify"
         ));
     }
     let request = Timestamp::now().to_string();
-    let patch = Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION_VERIFY: request}}}));
-    let patched = session.backups().patch(name, &PatchParams::default(), &patch).await;
-    patched.map_err(api_error(format!("annotate RedisBackup {name}")))?;
+    session.annotate_backup(name, ANNOTATION_VERIFY, Some(&request)).await?;
     follow(session, wait, async || {
-        let (_, status) = session.backup(name).await?;
+        let status = session.backup_status(name).await?;
         match status.verification.filter(|result| result.request == request) {
             Some(result) if result.succeeded => Ok(Outcome::Done(result.message)),
             Some(result) => refuse(result.message),
@@ -253,44 +322,6 @@ async fn verify(session: &Session, name: &str, wait: &Wait) -> Result<(), Plugin
                 refuse(format!("RedisBackup {name}: {}", status.message))
             }
             None => Ok(Outcome::Busy(progress_line("verifying", status.progress.as_ref()))),
-        }
-    })
-    .await
-}
-
-async fn cut_over(
-    session: &Session,
-    name: &str,
-    request: &str,
-    wait: &Wait,
-) -> Result<(), PluginError> {
-    let read = async || {
-        let status = session.cluster(name).await?.status.and_then(|status| status.bootstrap);
-        status.ok_or(PluginError::Order(format!(
-            "RedisCluster {name} is not importing; see spec.bootstrap.import"
-        )))
-    };
-    match read().await? {
-        status if status.stage >= BootstrapStage::Opening => {}
-        status if status.lag.is_some() => {
-            annotate(session, name, ANNOTATION_CUTOVER, request).await?;
-        }
-        status => {
-            let line = progress_line(&status.message, status.progress.as_ref());
-            return refuse(format!("{name} is not following a source yet: {line}"));
-        }
-    }
-    follow(session, wait, async || {
-        let status = read().await?;
-        match status.cutover.filter(|result| result.request == request) {
-            Some(result) => refuse(format!(
-                "the cutover was refused, and the import continues: {}",
-                result.message
-            )),
-            None if status.stage == BootstrapStage::Completed => {
-                Ok(Outcome::Done(format!("{name} is open to clients: {}", status.message)))
-            }
-            None => Ok(Outcome::Busy("draining the source and comparing contents".to_owned())),
         }
     })
     .await

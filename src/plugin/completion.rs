@@ -136,6 +136,7 @@ impl<'a> Line<'a> {
         let (session, all) = (async || Session::open(&options).await.ok(), ListParams::default());
         Some(match argument.get_id().as_str() {
             "name" => names(session().await?.clusters().list(&all).await.ok()?),
+            "backup" => names(session().await?.backups().list(&all).await.ok()?),
             "pod" => names(session().await?.pods(&self.value("name")?).await.ok()?),
             "namespace" => {
                 names(Api::<Namespace>::all(session().await?.client).list(&all).await.ok()?)

@@ -1,11 +1,12 @@
 //! Reports on backups and continuous archiving.
 
-use holdfast_wire::backup_agent::Failure;
+use holdfast_wire::backup_agent::{Failure, State};
 use kube::ResourceExt;
 
 use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
 use crate::api::{BackupPhase, BackupStatus, BootstrapStage, RecoveryWindow, ms_of, second_of};
+use crate::facts::BackupFacts;
 use crate::plan::backup::due;
 use crate::plan::{BackupStep, Step};
 use crate::resources::backup_directory;
@@ -14,7 +15,7 @@ const WINDOWS_MAX: usize = 16;
 const LAG_MS_MAX: i64 = 30_000;
 
 /// The agent's failures that need the user.
-pub(super) const LASTING: [&str; 10] = [
+pub(super) const LASTING: [&str; 12] = [
     "AccessDenied",
     "BackupNotFound",
     "BucketNotFound",
@@ -23,6 +24,8 @@ pub(super) const LASTING: [&str; 10] = [
     "InvalidSettings",
     "MissingObject",
     "OutsideWindow",
+    "SourceLostData",
+    "StoreFull",
     "TargetTooSmall",
     "UnsupportedData",
 ];
@@ -36,12 +39,17 @@ pub(super) fn failed(failure: &Failure) -> Judgement {
     )
 }
 
+/// The time before which every write can be restored.
+fn archived_ms(state: &State) -> Option<i64> {
+    state.windows.last().map(|(_, to_ms)| state.archived_ms.unwrap_or(*to_ms))
+}
+
 impl Facts<'_, '_> {
     /// Why the agent reports nothing, or the failure of the first of these activities that has one.
     fn agent_problem(&self, activities: &[&str]) -> Option<Judgement> {
         let facts = &self.observed.backups;
         match facts.state() {
-            _ if self.cluster.hibernate => Some(no("Hibernated", "the cluster is hibernated")),
+            _ if self.is_stopping() => Some(no("Hibernated", "the cluster is hibernated")),
             _ if self.cluster.backups.stage != BootstrapStage::Completed => {
                 Some(no("Starting", "backups begin when the restore or the import is complete"))
             }
@@ -54,7 +62,7 @@ impl Facts<'_, '_> {
         let facts = &self.observed.backups;
         let last = facts.objects.iter().rfind(|backup| backup.phase() > BackupPhase::Running);
         let last = last.and_then(|backup| Some((backup.name_any(), backup.status.as_ref()?)));
-        self.agent_problem(&["store", "upload"]).unwrap_or_else(|| match last {
+        self.agent_problem(&["store", "upload", "keys"]).unwrap_or_else(|| match last {
             Some((name, status)) if status.phase == BackupPhase::Failed => {
                 (false, "LastBackupFailed", format!("RedisBackup {name}: {}", status.message))
             }
@@ -68,20 +76,20 @@ impl Facts<'_, '_> {
     }
 
     pub(super) fn continuous_archiving(&self) -> Judgement {
-        let last = self.observed.backups.state().and_then(|state| state.windows.last());
-        if last.is_some_and(|(_, to_ms)| self.observed.at_ms.saturating_sub(*to_ms) <= LAG_MS_MAX) {
+        let last = self.observed.backups.state().and_then(archived_ms);
+        if last.is_some_and(|to_ms| self.observed.at_ms.saturating_sub(to_ms) <= LAG_MS_MAX) {
             return yes("Archiving", "the archive is at most 30 s behind");
         }
-        self.agent_problem(&["upload", "store", "nodes", "base", "stream"]).unwrap_or_else(|| {
-            match last {
-                Some((_, to_ms)) => (
+        self.agent_problem(&["upload", "store", "nodes", "base", "stream", "keys"]).unwrap_or_else(
+            || match last {
+                Some(to_ms) => (
                     false,
                     "ArchiveLagging",
-                    format!("no time after {} can be restored yet", second_of(*to_ms)),
+                    format!("no time after {} can be restored yet", second_of(to_ms)),
                 ),
                 None => no("Starting", "the first snapshots are being taken"),
-            }
-        })
+            },
+        )
     }
 
     pub(super) fn backup_status(
@@ -110,24 +118,57 @@ impl Facts<'_, '_> {
             status.windows = newest
                 .map(|(from, to)| RecoveryWindow { from: second_of(*from), to: second_of(*to) })
                 .collect();
+            status.archived_until = archived_ms(state).map(second_of);
         }
-        let last = status.windows.last().filter(|_| is_continuous && !self.cluster.hibernate);
-        status.archive_lag_seconds =
-            last.and_then(|last| Some((now_ms - ms_of(&last.to)?).max(0) / 1000));
+        let last = status.archived_until.as_ref().or(status.windows.last().map(|last| &last.to));
+        let last = last.filter(|_| is_continuous && !self.is_stopping());
+        status.archive_lag_seconds = last.and_then(|to| Some((now_ms - ms_of(to)?).max(0) / 1000));
         Some(status)
     }
 }
 
-/// The event for a step that has ended a backup.
-pub(super) fn event(step: &Step) -> Option<EventNote> {
+/// Warns of each period that cannot be restored, unless the last status showed it already.
+pub(super) fn gap_events(old: Option<&BackupStatus>, new: Option<&BackupStatus>) -> Vec<EventNote> {
+    fn gaps(windows: &[RecoveryWindow]) -> impl Iterator<Item = (&String, &String)> {
+        windows.iter().zip(windows.iter().skip(1)).map(|(a, b)| (&a.to, &b.from))
+    }
+    let [old, new] = [old, new].map(|status| status.map_or(&[][..], |status| &status.windows));
+    // The earlier windows may be gone altogether.
+    let before = old.last().zip(new.first()).map(|(a, b)| (&a.to, &b.from));
+    let all = before.into_iter().chain(gaps(new)).filter(|(from, to)| from < to);
+    all.filter(|(from, to)| !gaps(old).any(|known| known.0 <= *from && *to <= known.1))
+        .map(|(from, to)| {
+            let text =
+                format!("the archive has a gap: no time between {from} and {to} can be restored");
+            note(true, "ArchiveGap", text)
+        })
+        .collect()
+}
+
+/// The event for a step that has ended a backup, refused a request, or removed the agent's pod.
+pub(super) fn event(step: &Step, facts: &BackupFacts) -> Option<EventNote> {
     let Step::Backup(step) = step else { return None };
-    let BackupStep::Status(name, _, status) = &**step else { return None };
+    let before = |name: &String| facts.objects.iter().find(|backup| backup.name_any() == *name);
+    let (name, status) = match &**step {
+        BackupStep::Status(name, _, status) => (name, status),
+        BackupStep::ForceDeleteAgent(name, _) => {
+            let text = format!("force-deleted pod {name}: its kubelet does not respond");
+            return Some(note(true, "PodForceDeleted", text));
+        }
+        BackupStep::Delete(name, _) if before(name)?.has_delete_request() => {
+            let text = format!("RedisBackup {name}: deleted from the store at a user's request");
+            return Some(note(false, "BackupDeleted", text));
+        }
+        _ => return None,
+    };
+    if before(name).is_some_and(|old| old.phase() == status.phase) {
+        let text = format!("RedisBackup {name}: {}", status.refusal.as_ref()?);
+        return Some(note(true, "BackupRequestRefused", text));
+    }
     let text = format!("RedisBackup {name}: {}", status.message);
     match status.phase {
         BackupPhase::Failed => Some(note(true, "BackupFailed", text)),
-        BackupPhase::Completed if status.progress.is_none() && status.verification.is_none() => {
-            Some(note(false, "BackupCompleted", text))
-        }
+        BackupPhase::Completed => Some(note(false, "BackupCompleted", text)),
         _ => None,
     }
 }

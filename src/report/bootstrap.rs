@@ -11,14 +11,24 @@ use holdfast_wire::backup_agent::{Progress, State};
 use super::backup::{LASTING, failed};
 use super::conditions::{Facts, Judgement, no, yes};
 use crate::api::{BackupPhase, BootstrapStage, BootstrapStatus, RequestResult, TransferProgress};
-use crate::facts::Observed;
+use crate::facts::{Observed, too_old};
 use crate::plan::{Plan, Step, WaitingFor};
-use crate::resources::Kind;
-use crate::validate::ValidatedCluster;
+use crate::resources::{Kind, agent_name};
+use crate::validate::{BackupSettings, ValidatedCluster};
 
-const DATA_PRESENT: &str = "the volumes already have data, which is never overwritten. If it is \
-    from a restore or an import that did not complete, delete the cluster and its volume claims \
-    and create it again. Otherwise remove spec.bootstrap to serve it";
+const EDIT_IGNORED: &str = "spec.bootstrap was edited after its data was loaded, which has no \
+    effect: the cluster keeps its data. Undo the edit or remove spec.bootstrap. To load other \
+    data, create another RedisCluster";
+
+fn data_present(name: &str) -> String {
+    format!(
+        "the volumes already have data, which is never overwritten. To serve it, remove \
+         spec.bootstrap. To restore in place, or if the data is from a restore or an import that \
+         did not complete, delete the cluster and its volume claims (kubectl delete pvc -l \
+         holdfast.dev/cluster={name}) and create it again. That destroys the data; to keep it too, \
+         restore under another name"
+    )
+}
 
 /// The next stage and the `Bootstrapped` condition. `difference` is why the nodes are not ready.
 pub(super) fn advance(
@@ -34,6 +44,7 @@ pub(super) fn advance(
     let done = || (Completed, yes("Completed", "the data is loaded, and clients are admitted"));
     let opening = || (Opening, no("Opening", "the data is loaded; admitting clients"));
     let judgement = match (stage, facts.state()) {
+        (Completed, _) if cluster.backups.is_edited_late => yes("EditIgnored", EDIT_IGNORED),
         (Completed, _) => return done(),
         (Opening, Some(state)) if state.is_open => return done(),
         // Data was lost or no longer fits. The agent waits for this stage before it starts again.
@@ -41,7 +52,7 @@ pub(super) fn advance(
             return (Loading, failed(failure));
         }
         (Opening, Some(state)) => state.failures.values().next().map_or(opening().1, failed),
-        (Pending, _) if has_keys() => no("DataPresent", DATA_PRESENT),
+        (Pending, _) if has_keys() => (false, "DataPresent", data_present(&cluster.name)),
         (_, None) => missing_origin(cluster, observed).unwrap_or((
             false,
             "AgentUnavailable",
@@ -55,6 +66,9 @@ pub(super) fn advance(
             Some(failure) => failed(failure),
             None if state.load.is_finished && is_reconfiguring(plan) => {
                 no("Loading", "waiting for the nodes to load their changed configuration")
+            }
+            None if state.load.is_finished && replaces_agent(cluster, plan) => {
+                no("Loading", "starting again with the edited spec")
             }
             None if state.load.is_finished => return opening(),
             None if state.lag.is_some() => {
@@ -77,6 +91,27 @@ fn is_reconfiguring(plan: &Plan) -> bool {
     let is_config = |step: &Step| matches!(step, Step::Apply(one) if one.kind == Kind::ConfigMap);
     plan.steps.iter().any(is_config)
         || plan.waiting_on.iter().any(|wait| wait.reason == WaitingFor::MountedFiles)
+}
+
+/// What the running agent has loaded may then not be what the spec asks for.
+fn replaces_agent(cluster: &ValidatedCluster, plan: &Plan) -> bool {
+    let name = agent_name(cluster).unwrap_or_default();
+    plan.steps.iter().any(|step| matches!(step, Step::Apply(one) if one.name == name))
+}
+
+/// The answers to the last requests for a cutover and for a new copy.
+fn answers(settings: &BackupSettings, state: &State) -> [Option<RequestResult>; 2] {
+    let refused = |(request, message)| RequestResult { request, succeeded: false, message };
+    let cutover = state.refused_cutover.clone();
+    if state.revision == 0 {
+        let forced = settings.cutover.as_ref().filter(|cutover| cutover.force);
+        let forced = forced.map(|cutover| (cutover.id.clone(), too_old("cutover --force")));
+        let reimport = settings.reimport.clone().map(|id| (id, too_old("reimport")));
+        return [forced.or(cutover), reimport].map(|answer| answer.map(refused));
+    }
+    let message = "the import may give up its copy".to_owned();
+    let taken = |request| RequestResult { request, succeeded: true, message };
+    [cutover.map(refused), state.instructions.recopy.clone().map(taken)]
 }
 
 fn missing_origin(cluster: &ValidatedCluster, observed: &Observed) -> Option<Judgement> {
@@ -131,11 +166,12 @@ impl Facts<'_, '_> {
             (_, Some(state)) => {
                 status.progress = TransferProgress::of(&state.load).filter(|_| reason == "Loading");
                 status.lag.clone_from(&state.lag);
-                let refused =
-                    |(request, message)| RequestResult { request, succeeded: false, message };
-                status.cutover = state.refused_cutover.clone().map(refused);
+                [status.cutover, status.reimport] = answers(&self.cluster.backups, state);
             }
             _ => {}
+        }
+        if stage >= BootstrapStage::Opening {
+            status.spec_hash.get_or_insert_with(|| self.cluster.backups.bootstrap_hash());
         }
         Some(status)
     }

@@ -49,6 +49,11 @@ impl Facts<'_, '_> {
         self.stage() == Stage::Down
     }
 
+    /// The nodes are stopping for a hibernation, or have stopped.
+    pub(super) fn is_stopping(&self) -> bool {
+        matches!(self.stage(), Stage::Stopping | Stage::Down)
+    }
+
     /// The operation, once no other one has to finish first.
     pub(super) fn hibernation_operation(&self) -> Option<&'static str> {
         match self.stage() {

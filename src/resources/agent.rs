@@ -7,7 +7,7 @@ mod job;
 
 use std::collections::BTreeMap;
 
-use holdfast_wire::backup_agent::Settings;
+use holdfast_wire::backup_agent::{Job, RecoveryJob, Settings};
 use holdfast_wire::id::ClusterId;
 use serde_json::{Value, json};
 
@@ -26,18 +26,28 @@ pub(super) const APP_NAME: &str = "holdfast-agent";
 /// The agent's program in the node's image.
 pub const AGENT_PROGRAM: &str = "/holdfast-backup";
 
+/// On SIGTERM, the agent of `spec.backup` finishes its archive within 25 s.
+const GRACE_SECONDS: u32 = 30;
+
+/// Which release's pod template is rendered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Template {
+    /// No grace period, and the same requests for every job.
+    V0_2,
+    Current,
+}
+
 /// The names of the StatefulSets for `spec.bootstrap` and for `spec.backup`.
 pub fn agent_names(cluster: &str) -> [String; 2] {
     [format!("{cluster}-bootstrap"), format!("{cluster}-backup")]
 }
 
-/// The name of the StatefulSet that a cluster needs now, if any.
+/// The name of the StatefulSet that a cluster needs while it has nodes, if any.
 pub fn agent_name(cluster: &ValidatedCluster) -> Option<String> {
     let [bootstrap, backup] = agent_names(&cluster.name);
     match cluster.backups.stage {
-        _ if cluster.hibernate => None,
         BootstrapStage::Completed => cluster.backups.backup.as_ref().map(|_| backup),
-        _ => Some(bootstrap),
+        _ => (!cluster.hibernate).then_some(bootstrap),
     }
 }
 
@@ -58,9 +68,25 @@ pub fn agent_objects(
     cluster_id: ClusterId,
     origin: Option<&RedisBackup>,
 ) -> Vec<Object> {
+    agent_objects_keeping(cluster, cluster_id, origin, &Value::Null)
+}
+
+/// The same, but the `live` StatefulSet keeps the template of an earlier release until that would
+/// change anyway. So an upgrade of the operator restarts no agent.
+pub(crate) fn agent_objects_keeping(
+    cluster: &ValidatedCluster,
+    cluster_id: ClusterId,
+    origin: Option<&RedisBackup>,
+    live: &Value,
+) -> Vec<Object> {
     let Some(name) = agent_name(cluster) else { return Vec::new() };
-    let policy = network_policy::of_agent(cluster, name.clone());
-    policy.into_iter().chain(stateful_set(cluster, &cluster_id.to_string(), origin, name)).collect()
+    let id = cluster_id.to_string();
+    let render = |template| stateful_set(cluster, &id, origin, name.clone(), template);
+    let revision =
+        |set: &Value| set["spec"]["template"]["metadata"]["labels"][LABEL_REVISION].clone();
+    let kept = render(Template::V0_2).filter(|old| revision(&old.manifest) == revision(live));
+    let set = kept.or_else(|| render(Template::Current));
+    network_policy::of_agent(cluster, name).into_iter().chain(set).collect()
 }
 
 fn stateful_set(
@@ -68,6 +94,7 @@ fn stateful_set(
     cluster_id: &str,
     origin: Option<&RedisBackup>,
     name: String,
+    version: Template,
 ) -> Option<Object> {
     let mut mounts = Mounts::default();
     let (job, desired) = job::job(cluster, cluster_id, origin, &mut mounts)?;
@@ -96,7 +123,7 @@ fn stateful_set(
         .extend(desired.annotations.iter().flatten().map(|(key, value)| (&**key, value.clone())));
     let mut template = json!({
         "metadata": {"labels": pod_labels, "annotations": annotations},
-        "spec": pod_spec(cluster, &desired, &settings, mounts),
+        "spec": pod_spec(cluster, &desired, &settings, mounts, version),
     });
     template["metadata"]["labels"][LABEL_REVISION] = json!(hash(&template));
     let manifest = json!({
@@ -116,15 +143,25 @@ fn stateful_set(
 }
 
 /// A ResourceQuota may require the limits that the nodes have.
-fn default_resources(cluster: &ValidatedCluster) -> Resources {
-    let memory = cluster.memory_limit_bytes().map(|bytes| quantity::of_bytes(bytes.max(512 << 20)));
+fn default_resources(cluster: &ValidatedCluster, holds_shard: bool) -> Resources {
+    const BASE_BYTES: u64 = 64 << 20;
+    let limit = cluster.memory_limit_bytes().map(|bytes| bytes.max(512 << 20));
+    // The kubelet first evicts the pod that exceeds its request by the most.
+    let request = if holds_shard {
+        let of_nodes = || quantity::bytes(cluster.requests.get("memory")?);
+        let shard = cluster.room_bytes().or_else(of_nodes).unwrap_or(0);
+        let mebibytes = shard.saturating_add(BASE_BYTES).max(256 << 20) >> 20;
+        quantity::of_bytes((mebibytes << 20).min(limit.unwrap_or(u64::MAX)))
+    } else {
+        "64Mi".to_owned()
+    };
     let amounts = |cpu: Option<String>, memory: Option<String>| -> BTreeMap<_, _> {
         let both = [("cpu", cpu), ("memory", memory)].into_iter();
         both.filter_map(|(name, amount)| Some((name.to_owned(), Amount::Text(amount?)))).collect()
     };
     Resources {
-        requests: amounts(Some("10m".to_owned()), Some("64Mi".to_owned())),
-        limits: amounts(cluster.limits.get("cpu").cloned(), memory),
+        requests: amounts(Some("10m".to_owned()), Some(request)),
+        limits: amounts(cluster.limits.get("cpu").cloned(), limit.map(quantity::of_bytes)),
     }
 }
 
@@ -133,11 +170,20 @@ fn pod_spec(
     desired: &AgentPod,
     settings: &Settings,
     mounts: Mounts,
+    version: Template,
 ) -> Value {
+    let job = settings.job.as_ref().filter(|_| version == Template::Current);
+    let holds_shard = matches!(job, Some(Job::Recovery(RecoveryJob { backup: None, .. })));
+    // Kubernetes would expand $(NAME) in a user's text.
+    let mut args = vec!["agent".to_owned(), json!(settings).to_string().replace('$', "\\u0024")];
+    if settings.job.as_ref().is_some_and(job::needs_revision_1) {
+        args.extend(["--needs-revision", "1"].map(str::to_owned));
+    }
     let bare = arbiters::without_data(cluster);
     let mut spec = pod::spec(&bare, None);
     let node = spec["containers"][0].take();
-    let resources = desired.resources.clone().unwrap_or_else(|| default_resources(cluster));
+    let resources =
+        desired.resources.clone().unwrap_or_else(|| default_resources(cluster, holds_shard));
     let [requests, limits] = [resources.requests, resources.limits].map(|amounts| {
         amounts
             .into_iter()
@@ -149,8 +195,7 @@ fn pod_spec(
         "image": node["image"],
         "imagePullPolicy": node["imagePullPolicy"],
         "command": [AGENT_PROGRAM],
-        // Kubernetes would expand $(NAME) in a user's text.
-        "args": ["agent", json!(settings).to_string().replace('$', "\\u0024")],
+        "args": args,
         "ports": [{"name": "control", "containerPort": CONTROL_PORT, "protocol": "TCP"}],
         "resources": {"requests": requests, "limits": limits},
         "securityContext": node["securityContext"],
@@ -161,8 +206,9 @@ fn pod_spec(
     if let Some(account) = &desired.service_account_name {
         spec["serviceAccountName"] = json!(account);
     }
-    // With these two, the pod of a lost Kubernetes node is replaced without its kubelet's answer.
-    spec["terminationGracePeriodSeconds"] = json!(0);
+    let archives = matches!(job, Some(Job::Backup(_)));
+    spec["terminationGracePeriodSeconds"] = json!(if archives { GRACE_SECONDS } else { 0 });
+    // The pod of a lost Kubernetes node is evicted soon. The planner ends its grace period.
     let brief = ["not-ready", "unreachable"].map(|taint| {
         let key = format!("node.kubernetes.io/{taint}");
         json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 10})
@@ -173,3 +219,6 @@ fn pod_spec(
         .collect();
     spec
 }
+
+#[cfg(test)]
+mod tests;

@@ -78,7 +78,7 @@ pub struct Metrics {
     pub last_backup: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
     /// Time of a cluster's last scheduled backup, in Unix seconds.
     pub scheduled_backup: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
-    /// Age of the newest time to which a cluster can be restored.
+    /// Seconds for which a cluster's writes may not have been archived.
     pub archive_lag: Family<ClusterLabels, Gauge<f64, AtomicU64>>,
     /// Seconds since the Unix epoch of the last successful reconcile.
     pub last_success: Family<ClusterLabels, Gauge<f64, AtomicU64>>,

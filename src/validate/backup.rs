@@ -1,14 +1,17 @@
 //! Checks `spec.backup` and `spec.bootstrap`.
 
-use chrono::DateTime;
-use croner::Cron;
+mod pod;
+mod schedule;
+
 use holdfast_wire::backup_agent::Cutover;
 
-use super::{Faults, annotation, resources};
+use super::metadata::is_dns_name;
+use super::{Faults, annotation, fnv64};
 use crate::api::{
-    ANNOTATION_CUTOVER, AgentPod, Backup, Bootstrap, BootstrapStage, Import, RebalancePolicy,
-    Recovery, RedisCluster, StoreLocation, ms_of,
+    ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, Backup, Bootstrap, BootstrapStage, Import,
+    RebalancePolicy, Recovery, RedisCluster, StoreLocation, ms_of,
 };
+use schedule::Schedule;
 
 /// Both sections, with what the status has recorded about them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,6 +24,10 @@ pub struct BackupSettings {
     pub stage: BootstrapStage,
     /// The requested cutover.
     pub cutover: Option<Cutover>,
+    /// The annotation `holdfast.dev/reimport`.
+    pub reimport: Option<String>,
+    /// `spec.bootstrap` was edited after its data was loaded.
+    pub is_edited_late: bool,
     /// The recorded number of loaded keys.
     pub loaded_keys: Option<u64>,
     /// The name of the last RedisBackup of the schedule.
@@ -38,10 +45,13 @@ impl BackupSettings {
 
     /// The last time of the schedule up to `now_ms`.
     pub(crate) fn due_ms(&self, now_ms: i64) -> Option<i64> {
-        let text = self.backup.as_ref()?.schedule.as_ref()?;
-        let cron: Cron = text.parse().ok().filter(|_| text.split_whitespace().count() <= 5)?;
-        let due = cron.find_previous_occurrence(&DateTime::from_timestamp(now_ms / 1000, 0)?, true);
-        Some(due.ok()?.timestamp_millis())
+        Schedule::of(self.backup.as_ref()?).ok()??.due_ms(now_ms)
+    }
+
+    /// A new field of [`Bootstrap`] must be left out at its default, or this would change.
+    pub(crate) fn bootstrap_hash(&self) -> String {
+        let text = serde_json::to_vec(&self.bootstrap).unwrap_or_default();
+        format!("{:016x}", fnv64(&text))
     }
 }
 
@@ -65,41 +75,42 @@ pub(super) fn rebalance_policy(object: &RedisCluster) -> RebalancePolicy {
 
 fn cutover(text: &str) -> Cutover {
     let pause = text.split_whitespace().find_map(|word| word.strip_prefix("pause=")?.parse().ok());
-    let full = text.split_whitespace().any(|word| word == "full");
-    Cutover { id: text.to_owned(), full, pause_seconds: pause.unwrap_or(0), force: false }
+    let [full, force] =
+        ["full", "force"].map(|word| text.split_whitespace().any(|one| one == word));
+    Cutover { id: text.to_owned(), full, pause_seconds: pause.unwrap_or(0), force }
 }
 
 pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSettings {
-    /// A schedule that matches at all has matched before this.
-    const SOME_TIME_MS: i64 = 2_000_000_000_000;
     let status = object.status.as_ref().and_then(|status| status.backup.as_ref());
-    let settings = BackupSettings {
+    let load = object.status.as_ref().and_then(|status| status.bootstrap.as_ref());
+    let request = |name| Some(annotation(object, name)).filter(|text| !text.is_empty());
+    let mut settings = BackupSettings {
         backup: object.spec.backup.clone(),
         bootstrap: object.spec.bootstrap.clone(),
         stage: stage(object),
-        cutover: Some(cutover(&annotation(object, ANNOTATION_CUTOVER)))
-            .filter(|one| !one.id.is_empty()),
-        loaded_keys: object.status.as_ref().and_then(|status| status.bootstrap.as_ref()?.keys),
+        cutover: request(ANNOTATION_CUTOVER).as_deref().map(cutover),
+        reimport: request(ANNOTATION_REIMPORT),
+        is_edited_late: false,
+        loaded_keys: load.and_then(|load| load.keys),
         scheduled: status.and_then(|status| status.last_scheduled.clone()),
     };
+    let loaded = load.and_then(|load| load.spec_hash.as_ref());
+    settings.is_edited_late = loaded.is_some_and(|hash| *hash != settings.bootstrap_hash());
     if let Some(backup) = &settings.backup {
         location("spec.backup.destination", &backup.destination, faults);
-        pod("spec.backup.pod", backup.pod.as_ref(), faults);
+        pod::check("spec.backup.pod", backup.pod.as_ref(), faults);
         if backup.retention.is_some() && settings.retention_ms().is_none() {
             faults.add(
                 "spec.backup.retention",
                 "must be hours, days or weeks, such as 12h, 30d or 4w",
             );
         }
-        if backup.schedule.is_some() && settings.due_ms(SOME_TIME_MS).is_none() {
-            faults.add(
-                "spec.backup.schedule",
-                "must be a cron expression of five fields, such as 0 3 * * *",
-            );
+        if let Err((field, message)) = Schedule::of(backup) {
+            faults.add(format!("spec.backup.{field}"), message);
         }
     }
     if let Some(bootstrap) = &settings.bootstrap {
-        pod("spec.bootstrap.pod", bootstrap.pod.as_ref(), faults);
+        pod::check("spec.bootstrap.pod", bootstrap.pod.as_ref(), faults);
         match (&bootstrap.recovery, &bootstrap.import) {
             (Some(desired), None) => recovery(desired, faults),
             (None, Some(desired)) => import(desired, faults),
@@ -109,18 +120,20 @@ pub(super) fn check(object: &RedisCluster, faults: &mut Faults) -> BackupSetting
     settings
 }
 
-fn pod(path: &str, pod: Option<&AgentPod>, faults: &mut Faults) {
-    if let Some(desired) = pod.and_then(|pod| pod.resources.as_ref()) {
-        resources(&format!("{path}.resources"), desired, faults);
-    }
-}
-
 /// Whether a URL has one of these prefixes, a host or a path, and no place for credentials.
 fn is_url(url: &str, prefixes: &[&str]) -> bool {
     let rest = prefixes.iter().find_map(|prefix| url.strip_prefix(prefix)).unwrap_or_default();
     let host = rest.split('/').next().unwrap_or_default();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     !host.is_empty() && host.chars().all(is_plain) && !rest.contains('?') && rest.trim() == rest
+}
+
+fn object_name(path: &str, name: Option<&str>, faults: &mut Faults) {
+    if name.is_some_and(|name| !is_dns_name(name)) {
+        let message = "must be the name of an object in this namespace: lowercase letters, digits, \
+                       '-' and '.'";
+        faults.add(path, message);
+    }
 }
 
 fn location(path: &str, store: &StoreLocation, faults: &mut Faults) {
@@ -132,6 +145,13 @@ fn location(path: &str, store: &StoreLocation, faults: &mut Faults) {
         let message = "must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or \
                        file:///DIRECTORY; a server goes in endpoint, and keys in credentialsSecret";
         faults.add(format!("{path}.url"), message);
+    }
+    for (field, name) in [
+        ("claimName", &store.claim_name),
+        ("credentialsSecret", &store.credentials_secret),
+        ("encryptionSecret", &store.encryption_secret),
+    ] {
+        object_name(&format!("{path}.{field}"), name.as_deref(), faults);
     }
     let takes_endpoint = store.url.as_ref().is_some_and(|url| is_url(url, &["s3://", "az://"]));
     if store
@@ -182,6 +202,9 @@ fn import(desired: &Import, faults: &mut Faults) {
         }
         (None, Some(files)) => {
             location("spec.bootstrap.import.files.source", &files.source, faults);
+            if desired.once {
+                faults.add("spec.bootstrap.import.once", "needs address; files are loaded once");
+            }
         }
         _ => faults.add("spec.bootstrap.import", "set exactly one of address and files"),
     }
@@ -206,12 +229,50 @@ mod tests {
             ("backup: {destination: {url: 's3://b', endpoint: h}}", "backup.destination.endpoint"),
             ("backup: {destination: {claimName: a}, retention: 0d}", "backup.retention"),
             ("backup: {destination: {claimName: a}, schedule: 0 0 3 * * *}", "backup.schedule"),
+            ("backup: {destination: {claimName: a}, timeZone: Mars/Base}", "backup.timeZone"),
+            (
+                "backup: {destination: {claimName: a, encryptionSecret: ''}}",
+                "backup.destination.encryptionSecret",
+            ),
+            (
+                "backup: {destination: {claimName: a}, pod: {labels: {a: b c}}}",
+                "backup.pod.labels.a",
+            ),
+            (
+                "backup: {destination: {claimName: a}, pod: {labels: {holdfast.dev/shard: '0'}}}",
+                "backup.pod.labels.holdfast.dev/shard",
+            ),
+            (
+                "bootstrap: {recovery: {backup: a}, pod: {annotations: {a b: c}}}",
+                "bootstrap.pod.annotations.a b",
+            ),
+            (
+                "bootstrap: {recovery: {backup: a}, pod: {serviceAccountName: My_Account}}",
+                "bootstrap.pod.serviceAccountName",
+            ),
+            (
+                "bootstrap: {recovery: {backup: a}, pod: {resources: {limits: {ram: 1Gi}}}}",
+                "bootstrap.pod.resources.limits.ram",
+            ),
+            (
+                "bootstrap: {import: {once: true, files: {source: {claimName: a}, paths: [a]}}}",
+                "bootstrap.import.once",
+            ),
             ("bootstrap: {}", "bootstrap"),
             ("bootstrap: {recovery: {}}", "bootstrap.recovery.source"),
             ("bootstrap: {import: {address: 'redis://h:1'}}", "bootstrap.import.address"),
         ] {
             assert_eq!(checked(fields).1, [format!("spec.{path}")]);
         }
+    }
+
+    #[test]
+    fn labels_that_the_operator_overrides_stay_valid() {
+        let pod = "{labels: {app.kubernetes.io/name: shop}, serviceAccountName: ''}";
+        assert_eq!(
+            checked(&format!("backup: {{destination: {{claimName: a}}, pod: {pod}}}")).1,
+            [""; 0]
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::Faults;
 use crate::api::{ClientService, Metadata, RedisClusterSpec};
 
 /// The operator and Kubernetes select on these labels.
-const OWN_LABELS: [&str; 4] = [
+pub(super) const OWN_LABELS: [&str; 4] = [
     "app.kubernetes.io/name",
     "app.kubernetes.io/instance",
     "app.kubernetes.io/component",
@@ -92,6 +92,16 @@ fn key_error(key: &str) -> Option<&'static str> {
         "is not a valid key: use an optional DNS prefix and at most 63 letters, digits, '-', '_' \
          or '.'",
     )
+}
+
+/// Whether the text may name a Secret, a ServiceAccount or a claim.
+pub(super) fn is_dns_name(text: &str) -> bool {
+    let is_part = |part: &str| {
+        !part.is_empty()
+            && part.trim_matches('-') == part
+            && part.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
+    };
+    text.len() <= 253 && text.split('.').all(is_part)
 }
 
 /// Whether the text may name a container or a volume.

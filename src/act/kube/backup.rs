@@ -25,6 +25,9 @@ pub(super) async fn perform(
         BackupStep::ReplaceAgent(name, uid) => {
             return delete(ctx, key, Deleted::Pod, name, uid, &what).await;
         }
+        BackupStep::ForceDeleteAgent(name, uid) => {
+            return delete(ctx, key, Deleted::ForcedPod, name, uid, &what).await;
+        }
         BackupStep::Delete(name, uid) => {
             let api = Api::<RedisBackup>::namespaced(ctx.client.clone(), &key.namespace);
             let only = Preconditions { uid: Some(uid.clone()), resource_version: None };

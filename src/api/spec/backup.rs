@@ -13,10 +13,15 @@ use super::{Resources, SecretKey};
 pub struct Backup {
     /// Where backups are stored. Each cluster has its own directory there, so it can be shared.
     pub destination: StoreLocation,
-    /// When to create a RedisBackup, as a cron expression in UTC: `0 3 * * *` or `@daily`. The
-    /// first one is created at once. By default, backups are taken only on demand.
+    /// When to create a RedisBackup, in the syntax of a CronJob: `0 3 * * *` or `@daily`. The first
+    /// one is created at once, and a failed one is retried. By default, backups are taken only on
+    /// demand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
+    /// The time zone of `schedule`, as an IANA name such as `Europe/Berlin`. A time that the clocks
+    /// skip is due when they change, and one that they repeat is due once. Defaults to UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// How long backups and the archive are kept, in hours, days or weeks: `12h`, `30d` or `4w`.
     /// The newest backup is always kept. By default, nothing expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,9 +52,14 @@ pub struct StoreLocation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// A Secret with the provider's variables, such as `AWS_ACCESS_KEY_ID` and
-    /// `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`. Defaults to the pod's workload identity.
+    /// `AWS_SECRET_ACCESS_KEY`, and optionally `ca.crt`, `HTTPS_PROXY` and `NO_PROXY`. Defaults to
+    /// the pod's workload identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret: Option<String>,
+    /// A Secret whose entry `age.key` is an age identity file. Its first key encrypts, and each key
+    /// decrypts. Without the key, nothing can be restored. By default nothing is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_secret: Option<String>,
 }
 
 impl StoreLocation {
@@ -68,13 +78,14 @@ pub struct AgentPod {
     /// A ServiceAccount with a workload identity. Defaults to that of the nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account_name: Option<String>,
-    /// Labels in addition to those of `podTemplate`.
+    /// Labels in addition to those of `podTemplate`. The operator's own labels take precedence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labels: Option<BTreeMap<String, String>>,
     /// Annotations in addition to those of `podTemplate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub annotations: Option<BTreeMap<String, String>>,
-    /// CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi.
+    /// CPU and memory. Defaults to small requests and the nodes' limits, with at least 512Mi. A
+    /// point-in-time restore requests the memory of a full shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 }
@@ -136,6 +147,10 @@ pub struct Import {
     /// Uses SCAN and DUMP even if the source allows PSYNC. Defaults to false.
     #[serde(default)]
     pub scan_only: bool,
+    /// Copies the source once and opens the cluster, without a cutover. Stop the writers first. It
+    /// needs neither PSYNC nor keyspace notifications. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub once: bool,
     /// RDB files. The cluster opens once they are loaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<RdbFiles>,

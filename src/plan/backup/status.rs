@@ -3,8 +3,9 @@
 use holdfast_wire::backup_agent::{Progress, State, Task};
 use kube::ResourceExt;
 
+use super::requests::{is_in_store, refusal};
 use crate::api::{
-    ANNOTATION_VERIFY, BackupPhase, RedisBackup, RedisBackupStatus, RequestResult, StoreLocation,
+    ANNOTATION_VERIFY, BackupPhase, RedisBackup, RedisBackupStatus, RequestResult,
     TransferProgress, second_of,
 };
 use crate::plan::Context;
@@ -29,6 +30,18 @@ fn message(progress: &Progress) -> String {
 }
 
 pub(super) fn of(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStatus {
+    let mut status = progressed(context, backup);
+    if status.phase == BackupPhase::Failed && backup.phase() != BackupPhase::Failed {
+        status.failed_at = Some(second_of(context.observed.at_ms));
+    }
+    let state = context.observed.backups.state().filter(|_| is_in_store(context, &status));
+    if let Some(stored) = state.and_then(|state| state.backups.as_ref()) {
+        status.kept = stored.get(&backup.id()).is_some_and(|stored| stored.is_kept);
+    }
+    RedisBackupStatus { refusal: refusal(context, backup, &status), ..status }
+}
+
+fn progressed(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStatus {
     let (mut status, facts) =
         (backup.status.clone().unwrap_or_default(), &context.observed.backups);
     let is_unfinished = status.phase <= BackupPhase::Running;
@@ -38,6 +51,9 @@ pub(super) fn of(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStat
         _ if !is_unfinished => return status,
         (None, _) => {
             return pending(format!("set spec.backup of RedisCluster {}", backup.spec.cluster));
+        }
+        (_, None) if context.cluster.hibernate => {
+            return pending("the cluster is hibernated".to_owned());
         }
         (_, None) => return pending(facts.silence()),
     };
@@ -67,9 +83,7 @@ pub(super) fn of(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStat
         }
     }
     if status.phase == BackupPhase::Completed
-        && status.directory == directory
-        && status.destination.as_ref().map(StoreLocation::place)
-            == Some(desired.destination.place())
+        && is_in_store(context, &status)
         && state.backups.as_ref().is_some_and(|stored| !stored.contains_key(&backup.id()))
     {
         (status.phase, status.message) =

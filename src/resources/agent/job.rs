@@ -10,6 +10,9 @@ use crate::api::{
 };
 use crate::validate::ValidatedCluster;
 
+/// The entry of `encryptionSecret`.
+const KEY_ENTRY: &str = "age.key";
+
 /// A pod's volumes and mounts. Each method adds one, and returns its path.
 #[derive(Default)]
 pub(super) struct Mounts {
@@ -30,9 +33,13 @@ impl Mounts {
     }
 
     pub(super) fn key(&mut self, name: &str, secret: &str, key: &str) -> String {
-        let items = json!([{"key": key, "path": "password"}]);
+        self.file(name, secret, key, "password")
+    }
+
+    fn file(&mut self, name: &str, secret: &str, key: &str, file: &str) -> String {
+        let items = json!([{"key": key, "path": file}]);
         let source = json!({"secretName": secret, "defaultMode": 0o440, "items": items});
-        self.add(name, "secret", source, true) + "/password"
+        format!("{}/{file}", self.add(name, "secret", source, true))
     }
 
     fn password(&mut self, name: &str, reference: Option<&SecretKey>) -> Option<String> {
@@ -51,7 +58,8 @@ impl Mounts {
                 .credentials_secret
                 .as_ref()
                 .map(|name| self.secret("credentials", name)),
-            key_file: None,
+            key_file: (store.encryption_secret.as_ref())
+                .map(|name| self.file("encryption", name, KEY_ENTRY, KEY_ENTRY)),
         }
     }
 }
@@ -79,6 +87,16 @@ pub(super) fn job(
         None => import(bootstrap.import.as_ref()?, mounts),
     };
     Some((job, bootstrap.pod.clone().unwrap_or_default()))
+}
+
+/// Whether the agent of 0.2.0 would ignore a setting of this job.
+pub(super) fn needs_revision_1(job: &Job) -> bool {
+    match job {
+        Job::Backup(BackupJob { location, .. })
+        | Job::Recovery(RecoveryJob { location, .. })
+        | Job::Files(location, _) => location.key_file.is_some(),
+        Job::Import(import) => import.once,
+    }
 }
 
 fn recovery(
@@ -114,6 +132,6 @@ fn import(desired: &Import, mounts: &mut Mounts) -> Job {
         tls_dir: tls.secret_name.map(|name| mounts.secret("source-tls", &name)),
         server_name: tls.server_name,
         scan_only: desired.scan_only,
-        once: false,
+        once: desired.once,
     })
 }

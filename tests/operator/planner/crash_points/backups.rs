@@ -1,11 +1,12 @@
-//! A restore with a restarting agent, and then scheduled backups that expire.
+//! The scenarios of restores, backups and their agent.
 
 use holdfast::api::{BackupPhase, RedisBackup};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::scenarios::Happening;
 use crate::model::World;
 
+/// A restore with a restarting agent, and then scheduled backups that expire.
 pub(super) const STORY: &[Happening] = &[
     (0, |world| {
         let store = json!({"url": "s3://bucket"});
@@ -25,6 +26,44 @@ pub(super) const STORY: &[Happening] = &[
         world.now_ms += 366 * 24 * 3_600_000;
     }),
     (55, |world| assert_one_backup(world)),
+];
+
+pub(super) fn archiving() -> Value {
+    let backup = json!({"destination": {"url": "s3://bucket"}, "continuous": true});
+    let (storage, persistence) = (json!({"size": "1Gi"}), json!({"mode": "aof"}));
+    json!({"shards": 1, "storage": storage, "persistence": persistence, "backup": backup})
+}
+
+pub(super) const REQUESTS: &[Happening] = &[
+    (0, |world| world.annotate_backup("a", "keep", Some("true"))),
+    (0, |world| world.annotate_backup("b", "delete-backup", Some("true"))),
+    (3, |world| world.agent.is_stranded = true),
+    (20, |world| {
+        assert_one_backup(world);
+        assert!(world.agent.store["a."].is_kept);
+        world.annotate_backup("a", "delete-backup", Some("true"));
+    }),
+    (26, |world| {
+        assert_one_backup(world);
+        world.annotate_backup("a", "keep", Some("false"));
+    }),
+    (40, |world| assert!(world.agent.store.is_empty() && world.agent.objects.is_empty())),
+];
+
+pub(super) const RETRY: &[Happening] = &[
+    (0, |world| world.agent.is_store_down = true),
+    (0, |world| world.spec["backup"]["schedule"] = json!("@yearly")),
+    (12, |world| world.agent.is_store_down = false),
+    (12, |world| world.now_ms += 30_000),
+    (24, |world| assert_eq!((world.agent.objects.len(), world.agent.store.len()), (2, 1))),
+];
+
+pub(super) const HIBERNATION: &[Happening] = &[
+    (0, |world| world.spec["hibernate"] = json!(true)),
+    (40, |world| {
+        assert!(world.agent.status.phase == "Hibernated" && world.agent.process.is_none());
+        world.spec["hibernate"] = json!(false);
+    }),
 ];
 
 fn assert_one_backup(world: &World) {

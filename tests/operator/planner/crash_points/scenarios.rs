@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::operator::Operator;
-use super::{durability, healing};
+use super::{backups, durability, healing};
 use crate::model::World;
 
 /// A change to the world, and the number of the reconcile that it precedes.
@@ -91,7 +91,18 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: nothing,
         then: &[(0, |world| world.spec = json!({"shards": 2}))],
     },
-    Scenario { name: "restore, and take backups", before: nothing, then: super::backups::STORY },
+    Scenario { name: "restore, and take backups", before: nothing, then: backups::STORY },
+    Scenario {
+        name: "keep and delete backups",
+        before: backups::archiving,
+        then: backups::REQUESTS,
+    },
+    Scenario { name: "retry a scheduled backup", before: backups::archiving, then: backups::RETRY },
+    Scenario {
+        name: "hibernate with backups",
+        before: backups::archiving,
+        then: backups::HIBERNATION,
+    },
     Scenario {
         name: "create, and edit meanwhile",
         before: nothing,

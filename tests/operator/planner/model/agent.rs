@@ -9,7 +9,7 @@ use holdfast::api::{
 use holdfast::facts::{AgentFact, BackupFacts};
 use holdfast::plan::BackupStep;
 use holdfast::resources::{Kind, agent_name};
-use holdfast_wire::backup_agent::{Progress, State, StoredBackup};
+use holdfast_wire::backup_agent::{Failure, Instructions, Progress, REVISION, State, StoredBackup};
 use serde_json::{Value, json};
 
 use super::World;
@@ -22,11 +22,55 @@ pub(crate) struct Agent {
     pub(crate) process: Option<(Value, State)>,
     pub(crate) objects: BTreeMap<String, RedisBackup>,
     pub(crate) store: BTreeMap<String, StoredBackup>,
+    /// Backups fail.
+    pub(crate) is_store_down: bool,
+    /// It is the agent of 0.2.0.
+    pub(crate) is_old: bool,
+    /// Its pod was evicted from a lost Kubernetes node.
+    pub(crate) is_stranded: bool,
+    /// When the cluster last had a pod.
+    nodes_seen_ms: i64,
     is_loaded: bool,
     is_open: bool,
 }
 
+fn serve_tasks(state: &mut State, store: &mut BTreeMap<String, StoredBackup>, fails: bool) {
+    for task in &state.instructions.tasks {
+        state.tasks.entry(task.key()).or_insert_with(|| {
+            if !fails {
+                store.entry(task.backup.clone()).or_default();
+            }
+            Progress {
+                is_finished: true,
+                failure: fails.then(Failure::default),
+                ..Progress::default()
+            }
+        });
+    }
+    for (id, backup) in store.iter_mut() {
+        backup.is_kept = *state.instructions.keep.get(id).unwrap_or(&backup.is_kept);
+    }
+    store.retain(|id, _| !state.instructions.delete.contains(id));
+    state.deleted.clone_from(&state.instructions.delete);
+    state.backups = Some(store.clone());
+}
+
 impl World {
+    /// Creates the RedisBackup if it is missing, and sets or removes one of its annotations.
+    pub(crate) fn annotate_backup(&mut self, name: &str, key: &str, value: Option<&str>) {
+        let object = json!({"metadata": {"name": name}, "spec": {"cluster": "cache"}});
+        let object = serde_json::from_value(object).unwrap();
+        let metadata = &mut self.agent.objects.entry(name.to_owned()).or_insert(object).metadata;
+        let (all, key) =
+            (metadata.annotations.get_or_insert_default(), format!("holdfast.dev/{key}"));
+        all.remove(&key);
+        all.extend(value.map(|value| (key, value.to_owned())));
+    }
+
+    fn without_nodes_ms(&self) -> u64 {
+        self.now_ms.abs_diff(self.agent.nodes_seen_ms)
+    }
+
     fn agent_revision(&self) -> Option<&Value> {
         self.spec.get("backup").or(self.spec.get("bootstrap"))?;
         let set = self.objects.get(&(Kind::StatefulSet, agent_name(&self.cluster())?))?;
@@ -34,18 +78,22 @@ impl World {
     }
 
     pub(super) fn agent_tick(&mut self) {
-        let Some(revision) = self.agent_revision().cloned() else {
-            return self.agent.process = None;
-        };
-        let Agent { process, store, is_loaded, is_open, status, .. } = &mut self.agent;
-        let (_, state) = process.get_or_insert((revision, State::default()));
-        let done = Progress { is_finished: true, ..Progress::default() };
-        for task in &state.instructions.tasks {
-            if state.tasks.insert(task.key(), done.clone()).is_none() {
-                store.entry(task.backup.clone()).or_default();
-            }
+        if !self.pods.is_empty() {
+            self.agent.nodes_seen_ms = self.now_ms;
         }
-        state.backups = Some(store.clone());
+        let Some(revision) = self.agent_revision().cloned() else {
+            let archives = self.spec["backup"]["continuous"] == true;
+            if self.agent.process.take().is_some() && archives && self.without_nodes_ms() < 3000 {
+                self.violations.push("the agent is stopped before its last upload".to_owned());
+            }
+            return;
+        };
+        let Agent { process, store, is_loaded, is_open, status, is_store_down, is_old, .. } =
+            &mut self.agent;
+        let (_, state) = process.get_or_insert((revision, State::default()));
+        state.revision = if *is_old { 0 } else { REVISION };
+        serve_tasks(state, store, *is_store_down);
+        let done = Progress { is_finished: true, ..Progress::default() };
         if state.instructions.load && !state.load.is_finished {
             self.violations.extend(is_open.then(|| "an open cluster is loaded again".to_owned()));
             (state.load, *is_loaded) = (done, true);
@@ -66,9 +114,12 @@ impl World {
     pub(super) fn backup_facts(&self) -> BackupFacts {
         let agent = self.agent.process.as_ref().zip(self.agent_revision()).map(
             |((own, state), desired)| {
-                let state = (own == desired).then(|| state.clone());
+                let is_stranded = self.agent.is_stranded;
+                let state = (own == desired && !is_stranded).then(|| state.clone());
                 AgentFact {
-                    is_outdated: state.is_none(),
+                    is_outdated: own != desired,
+                    is_stranded,
+                    is_deleting: is_stranded,
                     state,
                     is_fresh: true,
                     ..AgentFact::default()
@@ -76,16 +127,27 @@ impl World {
             },
         );
         let objects = self.agent.objects.values().cloned().map(Arc::new).collect();
-        BackupFacts { objects, agent, ..BackupFacts::default() }
+        BackupFacts {
+            objects,
+            agent,
+            without_nodes_ms: self.without_nodes_ms(),
+            ..BackupFacts::default()
+        }
     }
 
     pub(super) fn carry_out_backup(&mut self, step: &BackupStep) -> Result<(), String> {
         let agent = &mut self.agent;
         match step.clone() {
-            BackupStep::Instruct(_, given) => {
+            BackupStep::Instruct(_, mut given) => {
+                if agent.is_old {
+                    let Instructions { keep, delete, recopy, cutover, .. } = &mut given;
+                    (*keep, *delete, *recopy) = Default::default();
+                    cutover.iter_mut().for_each(|cutover| cutover.force = false);
+                }
                 agent.process.as_mut().ok_or("no agent")?.1.instructions = given;
             }
             BackupStep::ReplaceAgent(..) => agent.process = None,
+            BackupStep::ForceDeleteAgent(..) => (agent.process, agent.is_stranded) = (None, false),
             BackupStep::Create(name) => {
                 let metadata = json!({"name": name, "labels": {LABEL_SCHEDULED: "true"}});
                 let object = json!({"metadata": metadata, "spec": {"cluster": "cache"}});

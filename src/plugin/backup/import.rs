@@ -1,0 +1,92 @@
+//! `cutover` and `reimport`.
+
+use k8s_openapi::jiff::Timestamp;
+
+use super::{Outcome, follow, progress_line, refuse};
+use crate::api::conditions::ConditionType;
+use crate::api::{ANNOTATION_CUTOVER, ANNOTATION_REIMPORT, BootstrapStage, BootstrapStatus};
+use crate::plugin::operations::annotate;
+use crate::plugin::{PluginError, Session, Wait};
+
+/// The status of the load, and the reason of the condition `Bootstrapped`.
+async fn read(session: &Session, name: &str) -> Result<(BootstrapStatus, String), PluginError> {
+    let status = session.cluster(name).await?.status.unwrap_or_default();
+    let Some(load) = status.bootstrap else {
+        return refuse(format!("RedisCluster {name} is not importing; see spec.bootstrap.import"));
+    };
+    let mut conditions = status.conditions.into_iter();
+    let condition = conditions.find(|one| one.type_ == ConditionType::Bootstrapped.as_str());
+    Ok((load, condition.map(|one| one.reason).unwrap_or_default()))
+}
+
+pub(super) async fn cut_over(
+    session: &Session,
+    name: &str,
+    full: bool,
+    pause_seconds: u32,
+    force: bool,
+    wait: &Wait,
+) -> Result<(), PluginError> {
+    let words = [(full, " full"), (force, " force")].map(|(is, word)| if is { word } else { "" });
+    let request = format!("{} pause={pause_seconds}{}", Timestamp::now(), words.concat());
+    let (status, reason) = read(session, name).await?;
+    if status.stage < BootstrapStage::Opening {
+        // Only the agent knows whether it has a copy of a source that has failed.
+        let may_have_copy = force && status.stage == BootstrapStage::Loading && reason != "Loading";
+        if status.lag.is_none() && (!may_have_copy || reason == "AgentUnavailable") {
+            let line = progress_line(&status.message, status.progress.as_ref());
+            return refuse(format!("{name} is not following a source yet: {line}"));
+        }
+        annotate(session, name, ANNOTATION_CUTOVER, &request).await?;
+    }
+    follow(session, wait, async || {
+        let (status, _) = read(session, name).await?;
+        match status.cutover.filter(|result| result.request == request) {
+            Some(result) => {
+                // A new agent would take it for a new request.
+                annotate(session, name, ANNOTATION_CUTOVER, "").await?;
+                refuse(format!(
+                    "the cutover was refused, and the import continues: {}",
+                    result.message
+                ))
+            }
+            None if status.stage == BootstrapStage::Completed => {
+                Ok(Outcome::Done(format!("{name} is open to clients: {}", status.message)))
+            }
+            None if force => Ok(Outcome::Busy("opening with the copy as it is".to_owned())),
+            None => Ok(Outcome::Busy("draining the source and comparing contents".to_owned())),
+        }
+    })
+    .await
+}
+
+pub(super) async fn reimport(
+    session: &Session,
+    name: &str,
+    wait: &Wait,
+) -> Result<(), PluginError> {
+    let bootstrap = session.cluster(name).await?.spec.bootstrap;
+    let is_live = bootstrap.is_some_and(|one| one.import.is_some_and(|one| one.address.is_some()));
+    if !is_live || read(session, name).await?.0.stage != BootstrapStage::Loading {
+        return refuse(format!("RedisCluster {name} is not importing from a server"));
+    }
+    let request = Timestamp::now().to_string();
+    annotate(session, name, ANNOTATION_REIMPORT, &request).await?;
+    follow(session, wait, async || {
+        let (status, reason) = read(session, name).await?;
+        match status.reimport.filter(|result| result.request == request) {
+            Some(result) if !result.succeeded => {
+                annotate(session, name, ANNOTATION_REIMPORT, "").await?;
+                refuse(result.message)
+            }
+            Some(_) if reason != "SourceLostData" => {
+                Ok(Outcome::Done(format!("{name} may give up its copy: {}", status.message)))
+            }
+            _ if status.stage > BootstrapStage::Loading => {
+                refuse(format!("{name} was opened with its copy meanwhile"))
+            }
+            _ => Ok(Outcome::Busy("waiting for the import to start again".to_owned())),
+        }
+    })
+    .await
+}

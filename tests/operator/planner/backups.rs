@@ -1,0 +1,200 @@
+//! Tests of what the operator asks of the backup agent, and of what it reports about the answers.
+
+use holdfast::api::{BootstrapStage, Carried};
+use holdfast::facts::AgentFact;
+use holdfast::plan::{Step, plan};
+use holdfast::report::{Outcome, report};
+use holdfast_wire::backup_agent::{Failure, State};
+use serde_json::{Value, json};
+
+use crate::model::World;
+
+/// Reconciles this often. Returns the steps, and the events as `REASON: NOTE`.
+fn run(world: &mut World, passes: usize) -> (Vec<Step>, Vec<String>) {
+    let (mut steps, mut events) = (Vec::new(), Vec::new());
+    for _ in 0..passes {
+        let (mut object, cluster, observed) = (world.object(), world.cluster(), world.observe());
+        object.status = Some(world.agent.status.clone());
+        let plan = plan(&cluster, &observed);
+        plan.steps.iter().for_each(|step| drop(world.carry_out(step)));
+        let outcome = Outcome { done: plan.steps.clone(), failed: Vec::new() };
+        let report = report(&object, &cluster, &observed, &plan, &outcome);
+        world.carried = Carried::from_status(Some(&report.status));
+        world.agent.status = report.status;
+        events.extend(report.events.iter().map(|one| format!("{}: {}", one.reason, one.note)));
+        steps.extend(outcome.done);
+        world.tick();
+    }
+    (steps, events)
+}
+
+fn with(section: &str, value: Value) -> World {
+    World::new(json!({"shards": 1, "replicasPerShard": 0, section: value}))
+}
+
+fn archiving() -> World {
+    let mut world = with("backup", json!({"destination": {"url": "s3://a"}, "continuous": true}));
+    run(&mut world, 20);
+    world
+}
+
+fn state(world: &mut World) -> &mut State {
+    &mut world.agent.process.as_mut().unwrap().1
+}
+
+/// `STATUS REASON: MESSAGE`.
+fn condition(world: &World, kind: &str) -> String {
+    let one = world.agent.status.conditions.iter().find(|one| one.type_ == kind).unwrap();
+    format!("{} {}: {}", one.status, one.reason, one.message)
+}
+
+/// An import that has stopped in the stage `Loading`, because its source has lost data.
+fn importing(is_old: bool) -> World {
+    let mut world = with("bootstrap", json!({"import": {"address": "redis:6379"}}));
+    world.agent.is_old = is_old;
+    while world.cluster().backups.stage != BootstrapStage::Loading {
+        run(&mut world, 1);
+    }
+    let load = &mut state(&mut world).load;
+    load.is_finished = true;
+    load.failure = Some(Failure { reason: "SourceLostData".into(), message: "empty".into() });
+    world.annotations.insert("holdfast.dev/cutover".into(), "1 force".into());
+    world.annotations.insert("holdfast.dev/reimport".into(), "2".into());
+    run(&mut world, 3);
+    world
+}
+
+#[test]
+fn a_source_that_lost_data_blocks_until_a_decision_reaches_the_agent() {
+    let mut world = importing(false);
+    assert_eq!(condition(&world, "Bootstrapped"), "False SourceLostData: empty");
+    assert_eq!(world.agent.status.phase, "Blocked");
+    let given = state(&mut world).instructions.clone();
+    assert_eq!((given.cutover.unwrap().force, given.recopy), (true, Some("2".into())));
+    assert!(world.agent.status.bootstrap.unwrap().reimport.unwrap().succeeded);
+}
+
+#[test]
+fn an_old_agent_gets_no_request_that_it_would_misread_and_is_instructed_once() {
+    let mut world = importing(true);
+    assert_eq!(run(&mut world, 3).0, []);
+    assert_eq!(state(&mut world).instructions.cutover, None);
+    let status = world.agent.status.bootstrap.unwrap();
+    for answer in [status.cutover, status.reimport].map(Option::unwrap) {
+        assert!(!answer.succeeded && answer.message.contains("too old"), "{answer:?}");
+    }
+
+    let mut world = archiving();
+    world.agent.is_old = true;
+    world.annotate_backup("a", "keep", Some("true"));
+    world.annotate_backup("b", "delete-backup", Some("true"));
+    run(&mut world, 8);
+    assert_eq!((run(&mut world, 3).0, world.agent.objects.len()), (vec![], 2));
+    for status in world.agent.objects.values().flat_map(|backup| &backup.status) {
+        assert!(!status.kept && status.refusal.as_ref().unwrap().contains("too old"));
+    }
+}
+
+#[test]
+fn an_agent_that_rejects_its_arguments_is_reported_as_too_old() {
+    let mut world = archiving();
+    let (object, cluster, mut observed) = (world.object(), world.cluster(), world.observe());
+    observed.backups.agent = Some(AgentFact { rejects_arguments: true, ..AgentFact::default() });
+    let plan = plan(&cluster, &observed);
+    world.agent.status = report(&object, &cluster, &observed, &plan, &Outcome::default()).status;
+    let said = condition(&world, "BackupReady");
+    assert!(said.starts_with("False AgentUnavailable: the node image is too old"), "{said}");
+}
+
+#[test]
+fn a_backup_stays_kept_without_its_annotation_and_is_not_deleted_from_another_store() {
+    let mut world = archiving();
+    world.annotate_backup("a", "keep", Some("true"));
+    run(&mut world, 8);
+    world.annotate_backup("a", "keep", None);
+    world.annotate_backup("a", "delete-backup", Some("true"));
+    let events = run(&mut world, 4).1;
+    assert!(matches!(&events[..], [one] if one.starts_with("BackupRequestRefused")), "{events:?}");
+    assert!(world.agent.store["a."].is_kept);
+
+    world.spec["backup"]["destination"]["url"] = json!("s3://b");
+    world.annotate_backup("a", "keep", Some("false"));
+    run(&mut world, 8);
+    let refusal = world.agent.objects["a"].status.clone().unwrap().refusal.unwrap();
+    assert!(refusal.contains("holdfast backup delete s3://a --cluster cache.shop."), "{refusal}");
+    assert!(state(&mut world).instructions.delete.is_empty());
+}
+
+#[test]
+fn an_idle_archive_does_not_lag_and_a_missing_key_is_reported() {
+    let mut world = archiving();
+    let now_ms = world.now_ms;
+    state(&mut world).windows = vec![(now_ms - 900_000, now_ms - 300_000)];
+    run(&mut world, 1);
+    assert!(condition(&world, "ContinuousArchiving").starts_with("False ArchiveLagging"));
+    state(&mut world).archived_ms = Some(now_ms);
+    run(&mut world, 1);
+    assert!(condition(&world, "ContinuousArchiving").starts_with("True"));
+    // A silent agent's lag grows from there.
+    world.agent.process = None;
+    run(&mut world, 1);
+    assert!(world.agent.status.backup.as_ref().unwrap().archive_lag_seconds.unwrap() <= 2);
+    for (activity, reason) in [("keys", "InvalidSettings"), ("upload", "StoreFull")] {
+        let failure = Failure { reason: reason.into(), message: "why".into() };
+        state(&mut world).failures = [(activity.to_owned(), failure)].into();
+        run(&mut world, 1);
+        assert_eq!(condition(&world, "BackupReady"), format!("False {reason}: why"));
+    }
+}
+
+#[test]
+fn each_gap_in_the_archive_raises_one_event() {
+    let mut world = archiving();
+    let mut gaps = |windows: &[(i64, i64)]| {
+        state(&mut world).windows = windows.iter().map(|(a, b)| (a * 1000, b * 1000)).collect();
+        run(&mut world, 2).1.iter().filter(|event| event.starts_with("ArchiveGap")).count()
+    };
+    assert_eq!(gaps(&[(0, 20)]), 0);
+    assert_eq!(gaps(&[(0, 20), (30, 40)]), 1);
+    assert_eq!(gaps(&[(10, 22), (30, 90)]), 0, "the same gap");
+    assert_eq!(gaps(&[(30, 50), (60, 95)]), 1, "a withdrawn period");
+    assert_eq!(gaps(&[(60, 99)]), 0, "retention");
+    assert_eq!(gaps(&[(200, 201)]), 1, "a new beginning");
+}
+
+#[test]
+fn a_failed_scheduled_backup_is_retried_ever_more_rarely() {
+    let mut world = archiving();
+    world.agent.is_store_down = true;
+    world.spec["backup"]["schedule"] = json!("@yearly");
+    let creates = |world: &mut World| {
+        let steps = run(world, 6).0;
+        steps.iter().filter(|step| step.to_string().starts_with("create RedisBackup")).count()
+    };
+    assert_eq!(creates(&mut world), 1);
+    for seconds in [30, 60, 120, 240, 480, 960, 1920, 3600, 3600] {
+        world.now_ms += (seconds - 10) * 1000;
+        assert_eq!(creates(&mut world), 0, "{seconds}");
+        world.now_ms += 10_000;
+        assert_eq!(creates(&mut world), 1, "{seconds}");
+    }
+    assert_eq!(world.agent.objects.len(), 3);
+    (world.agent.is_store_down, world.now_ms) = (false, world.now_ms + 3_600_000);
+    assert_eq!((creates(&mut world), world.agent.store.len()), (1, 1));
+    world.now_ms += 7_200_000;
+    assert_eq!(creates(&mut world), 0);
+}
+
+#[test]
+fn an_edit_of_a_finished_bootstrap_is_reported_until_it_is_undone() {
+    let mut world = with("bootstrap", json!({"recovery": {"source": {"url": "s3://a"}}}));
+    run(&mut world, 30);
+    let original = world.spec.clone();
+    world.spec["bootstrap"]["recovery"]["targetTime"] = json!("2026-05-01T12:30:00Z");
+    let events = run(&mut world, 3).1;
+    assert!(matches!(&events[..], [one] if one.starts_with("EditIgnored")), "{events:?}");
+    assert!(condition(&world, "Bootstrapped").starts_with("True EditIgnored"));
+    world.spec = original;
+    run(&mut world, 1);
+    assert!(condition(&world, "Bootstrapped").starts_with("True Completed"));
+}
