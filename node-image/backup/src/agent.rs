@@ -2,6 +2,7 @@
 
 mod archiver;
 mod backups;
+mod importer;
 mod load;
 
 use std::collections::BTreeMap;

@@ -19,6 +19,7 @@ pub(crate) enum Reason {
     InvalidSettings,
     MissingObject,
     OutsideWindow,
+    SourceLostData,
     SourceUnavailable,
     StoreUnavailable,
     TargetTooSmall,

@@ -1,12 +1,17 @@
 //! Copies a live Redis or Valkey, and follows it until a cutover.
 //!
-//! One thread serves all primaries of the source in turn, each through a [`Feed`]. Any error, and
-//! any change of the source's topology, ends the attempt, and the next one copies everything again.
+//! One thread serves all primaries of the source in turn, each through a [`Feed`]. After an error or
+//! a failover, replication streams are resumed if possible. Otherwise the attempt ends. The next one
+//! deletes the copy only once the source has been checked for lost data and has begun to deliver.
 
 mod compare;
 mod cutover;
+mod locate;
+mod loss;
+mod pause;
 mod preflight;
 mod psync;
+mod record;
 mod route;
 mod scan;
 mod source;
@@ -15,16 +20,37 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_wire::backup_agent::ImportJob;
+use holdfast_wire::slot::SlotSet;
 
-use crate::error::{Reason, Result};
-use crate::meter::Meter;
+use crate::error::Result;
+use crate::meter::{Meter, date};
+use crate::net::{Sockets, random_id};
 use crate::target::Target;
-use source::{Primary, Source};
+use locate::Source;
+use loss::Census;
+use pause::Pause;
+pub(crate) use record::Record;
+use record::SourceShard;
+use source::Primary;
+
+const IDLE: Duration = Duration::from_millis(2);
 
 /// A way to copy and follow one primary.
 trait Feed {
     /// Does a bounded amount of work. False if there was none.
     fn step(&mut self, primary: &mut Primary, target: &mut Target, meter: &Meter) -> Result<bool>;
+    /// Whether the primary is sending its data. Until then, a step writes nothing.
+    fn is_delivering(&self) -> bool {
+        true
+    }
+    /// Whether [`Feed::resume`] can succeed.
+    fn is_resumable(&self) -> bool {
+        false
+    }
+    /// Continues where it has stopped, with this primary. False if that needs a new copy.
+    fn resume(&mut self, _: &Source<'_>, _: &mut Primary) -> Result<bool> {
+        Ok(false)
+    }
     /// Whether the first copy is complete.
     fn is_copied(&self) -> bool;
     /// Makes [`Feed::lag`] count everything that the primary has done so far.
@@ -35,7 +61,7 @@ trait Feed {
     fn writes(&self) -> u64;
     /// False if it may have missed changes.
     fn is_reliable(&self) -> bool;
-    fn libraries(&self, primary: &mut Primary) -> Result<Vec<Arc<[u8]>>>;
+    fn libraries(&self) -> Vec<Arc<[u8]>>;
 }
 
 pub(crate) struct Import<'a> {
@@ -45,53 +71,90 @@ pub(crate) struct Import<'a> {
     feeds: Vec<Box<dyn Feed>>,
     target: &'a mut Target,
     meter: &'a Meter,
-    /// The length of the source's pause in seconds, and when it was last renewed.
-    paused: Option<(u32, Instant)>,
+    census: Census,
+    /// Describes what the target holds. Until [`Import::replace_copy`], that is an earlier copy.
+    pub(crate) record: Record,
+    /// The libraries in the target. The first one is the record.
+    libraries: Vec<Arc<[u8]>>,
+    pause: Option<Pause>,
 }
 
 impl<'a> Import<'a> {
-    pub(crate) fn begin(
+    /// Finds and checks the source, and changes nothing.
+    pub(crate) fn connect(
         job: &'a ImportJob,
+        record: Record,
+        sockets: &'a Sockets,
         target: &'a mut Target,
         meter: &'a Meter,
     ) -> Result<Self> {
-        let mut source = Source::new(job)?;
+        let peers = if record.address == job.address { record.peers.clone() } else { Vec::new() };
+        let mut source = Source::new(job, peers, sockets);
         let mut primaries = source.primaries()?;
-        let keys = preflight::check(&mut primaries, target)?;
-        target.clear()?;
-        meter.start(keys, format!("copying {}", job.address));
-        Ok(Self { source, primaries, feeds: Vec::new(), target, meter, paused: None })
+        let census = preflight::check(&mut primaries, target)?;
+        let (feeds, libraries) = (Vec::new(), Vec::new());
+        Ok(Self { source, primaries, feeds, target, meter, census, record, libraries, pause: None })
     }
 
-    fn is_copied(&self) -> bool {
+    /// Fails if the source lacks much of what the target holds.
+    pub(crate) fn check_loss(&mut self) -> Result {
+        let shards = self.source_shards()?;
+        self.census.check(&self.record, &shards, self.target)
+    }
+
+    /// Asks the first primary for its data, and waits briefly. True once it arrives.
+    pub(crate) fn is_delivering(&mut self) -> Result<bool> {
+        self.start_next()?;
+        if !self.feeds.iter().all(|feed| feed.is_delivering()) && !self.step()? {
+            std::thread::sleep(IDLE);
+        }
+        Ok(self.feeds.iter().all(|feed| feed.is_delivering()))
+    }
+
+    /// Deletes what the target holds. `recopy` is the user's consent that this uses up.
+    pub(crate) fn replace_copy(&mut self, recopy: Option<String>) -> Result {
+        let address = self.source.job.address.clone();
+        // The status would otherwise hide why an import starts again and again.
+        let after = self.meter.read().failure.map(|one| format!(" again, after: {}", one.message));
+        let step = format!("copying {address}{}", after.unwrap_or_default());
+        self.record = Record { id: random_id()?, recopy, address, ..Record::default() };
+        self.target.clear()?;
+        self.meter.start(self.census.keys(&SlotSet::full()), step);
+        self.update_record()
+    }
+
+    pub(crate) fn is_copied(&self) -> bool {
         self.feeds.len() == self.primaries.len() && self.feeds.iter().all(|feed| feed.is_copied())
+    }
+
+    fn start_next(&mut self) -> Result {
+        if let Some(primary) = self.primaries.get_mut(self.feeds.len())
+            && self.feeds.iter().all(|feed| feed.is_copied())
+        {
+            self.feeds.push(match psync::Psync::start(&self.source, primary)? {
+                Some(feed) => Box::new(feed),
+                None => Box::new(scan::Scan::start(&self.source, primary)?),
+            });
+        }
+        Ok(())
     }
 
     /// Copies and follows for some time.
     pub(crate) fn run_for(&mut self, time: Duration) -> Result {
         let started = Instant::now();
         while started.elapsed() < time {
-            if let Some(primary) = self.primaries.get_mut(self.feeds.len())
-                && self.feeds.iter().all(|feed| feed.is_copied())
-            {
-                self.feeds.push(match psync::Psync::start(&self.source, primary)? {
-                    Some(feed) => Box::new(feed),
-                    None => Box::new(scan::Scan::start(&self.source, primary)?),
-                });
-            }
+            self.start_next()?;
             if !self.step()? {
                 self.target.flush()?;
-                std::thread::sleep(Duration::from_millis(2));
+                std::thread::sleep(IDLE);
             }
         }
         Ok(())
     }
 
     fn step(&mut self) -> Result<bool> {
-        if let Some((seconds, _)) =
-            self.paused.filter(|(_, since)| since.elapsed().as_millis() > 250)
-        {
-            self.pause(seconds)?;
+        if let Some(pause) = &mut self.pause {
+            pause.renew_if_due(&mut self.primaries)?;
         }
         let mut is_busy = false;
         for (feed, primary) in self.feeds.iter_mut().zip(&mut self.primaries) {
@@ -110,17 +173,81 @@ impl<'a> Import<'a> {
     /// Fails if the source or the target has changed. Returns the lag once the first copy is done.
     pub(crate) fn check(&mut self) -> Result<Option<String>> {
         self.target.keys()?;
-        if !self.source.is_unchanged(&mut self.primaries)? {
-            return Reason::SourceUnavailable
-                .fail("the source has failed over or is resharding; copying again");
-        }
+        self.source.check(&mut self.primaries)?;
         self.set_goals(false)?;
         self.run_for(Duration::from_millis(5))?;
+        self.update_record()?;
         let lag: u64 = self.feeds.iter().map(|feed| feed.lag().0).sum();
         Ok(self
             .feeds
             .first()
-            .filter(|_| self.is_copied())
+            .filter(|_| self.record.is_whole)
             .map(|feed| format!("{lag} {}", feed.lag().1)))
+    }
+
+    fn source_shards(&mut self) -> Result<Vec<SourceShard>> {
+        // A single shard is judged by the target's own count.
+        let has_counts = self.is_copied() && self.primaries.len() > 1;
+        let shard = |primary: &mut Primary| {
+            let info = primary.info()?;
+            let keys = if has_counts { info.keys() } else { 0 };
+            let history = info.text("master_replid").to_owned();
+            Ok(SourceShard { slots: primary.slots.clone(), history, keys })
+        };
+        self.primaries.iter_mut().map(shard).collect()
+    }
+
+    fn update_record(&mut self) -> Result {
+        let shards = self.source_shards()?;
+        let is_close = |(a, b): (&SourceShard, &SourceShard)| {
+            a.history == b.history && a.keys.abs_diff(b.keys) <= a.keys / 32
+        };
+        if self.record.shards.is_empty() || !self.record.shards.iter().zip(&shards).all(is_close) {
+            self.record.shards = shards;
+        }
+        self.record.peers.clone_from(&self.source.peers);
+        self.record.is_whole = self.is_copied();
+        self.save()
+    }
+
+    /// Writes the record, the functions and all that has been received, without asking the source.
+    pub(crate) fn save(&mut self) -> Result {
+        let mut sources = vec![self.record.library().into()];
+        sources.extend(self.feeds.iter().flat_map(|feed| feed.libraries()));
+        if sources != self.libraries {
+            self.target.replace_libraries(&sources)?;
+            self.libraries = sources;
+        }
+        self.target.flush()
+    }
+
+    pub(crate) fn is_resumable(&self) -> bool {
+        self.record.is_whole && self.feeds.iter().all(|feed| feed.is_resumable())
+    }
+
+    /// Finds the source again, and continues each stream. False if that needs a new copy.
+    pub(crate) fn resume(&mut self) -> Result<bool> {
+        self.target.keys()?;
+        let (mut found, mut primaries) = (self.source.primaries()?, Vec::new());
+        for (feed, old) in self.feeds.iter_mut().zip(&self.primaries) {
+            let Some(mut primary) = found.extract_if(.., |one| one.slots == old.slots).next()
+            else {
+                return Ok(false);
+            };
+            if !feed.resume(&self.source, &mut primary)? {
+                return Ok(false);
+            }
+            primaries.push(primary);
+        }
+        tracing::info!("Resumed the replication streams.");
+        self.primaries = primaries;
+        Ok(true)
+    }
+
+    /// Ends a one-time copy, and returns its summary.
+    pub(crate) fn finish_once(&mut self) -> Result<String> {
+        self.source.confirm(&mut self.primaries)?;
+        let (keys, since) = (self.target.finish()?, date(self.meter.read().started_ms));
+        Ok(format!("copied {keys} keys once; writes to the source since {since} may be missing"))
     }
 }

@@ -36,6 +36,8 @@ pub fn parse_anything(bytes: &[u8]) {
     let _ = format::from_document::<format::Manifest>("name", bytes);
     let _ = serde_json::from_slice::<archive::Catalog>(bytes).map(|catalog| catalog.windows());
     let _ = net::topology::parse(&String::from_utf8_lossy(bytes), "host");
+    let _ = net::topology::members(&String::from_utf8_lossy(bytes), "host");
+    let _ = import::Record::parse(bytes);
     let _ = net::Requests::default().feed(bytes, |args, _| archive::mark_in(args).map(drop));
 }
 

@@ -1,10 +1,11 @@
 //! Connections to nodes and to the sources of an import.
 
 mod connection;
+mod keepalive;
 mod nodes;
 pub(crate) mod topology;
 
-pub(crate) use connection::{Connection, Tls, text};
+pub(crate) use connection::{Connection, Sockets, Tls, text};
 pub(crate) use nodes::Nodes;
 
 use holdfast_wire::resp::request::{Limits, Parser, Step};

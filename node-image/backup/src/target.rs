@@ -3,10 +3,13 @@
 //! Any error ends the load, and the next attempt starts by deleting everything. So a failover or a
 //! slot migration of the target cannot lose a write unnoticed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_store::number::IntText;
-use holdfast_store::rdb::{dump_payload, restore_payload};
+use holdfast_store::rdb::{
+    WriterOptions, dump_payload, libraries_payload, payload_libraries, restore_payload,
+};
 use holdfast_store::value::Value;
 use holdfast_wire::log_mark::Position;
 use holdfast_wire::resp::request::encode_into;
@@ -20,6 +23,9 @@ use crate::scratch::{Scratch, limits, shown};
 const BATCH_BYTES: usize = 128 << 10;
 const UNANSWERED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The function library in which an import describes its copy.
+pub(crate) const RECORD_LIBRARY: &str = "holdfast_import";
 
 /// A value and its expiry time.
 pub(crate) type Entry = (Value, Option<i64>);
@@ -66,8 +72,8 @@ impl Primary {
 
     fn wait(&mut self, unanswered_max: usize) -> Result {
         while self.unanswered > unanswered_max {
-            self.node.success()?;
             self.unanswered -= 1;
+            self.node.success()?;
         }
         Ok(())
     }
@@ -109,6 +115,11 @@ pub(crate) struct Target {
     functions: Scratch,
 }
 
+fn libraries_of(node: &mut Connection) -> Result<Vec<Vec<u8>>> {
+    let reply = node.call(&["FUNCTION", "DUMP"])?;
+    payload_libraries(reply.as_bytes().unwrap_or_default()).map_err(|problem| node.error(problem))
+}
+
 fn serving_shards(nodes: &Nodes) -> Result<Vec<Shard>> {
     let mut shards = nodes.shards()?;
     shards.retain(|shard| !shard.slots.is_empty());
@@ -127,6 +138,7 @@ impl Target {
                 return Err(node.error("the node serves clients, so its data is not replaced"));
             }
             node.set_timeout(TIMEOUT)?;
+            node.keep_alive(&["PING"])?;
             shard.slots.iter().for_each(|slot| owners[usize::from(slot.0)] = primaries.len());
             primaries.push(Primary {
                 shard,
@@ -146,6 +158,26 @@ impl Target {
         self.primaries
             .iter_mut()
             .try_for_each(|one| one.node.call(&["HOLDFAST", "LOAD-BEGIN"]).map(drop))
+    }
+
+    /// The number of keys that earlier attempts have left.
+    pub(crate) fn keys_at_connect(&self) -> u64 {
+        self.primaries.iter().map(|one| one.position.keys).sum()
+    }
+
+    /// The sources of each primary's function libraries.
+    pub(crate) fn stored_libraries(&mut self) -> Result<Vec<Vec<Vec<u8>>>> {
+        self.flush()?;
+        self.primaries.iter_mut().map(|one| libraries_of(&mut one.node)).collect()
+    }
+
+    /// Replaces the libraries of each primary in one step, and waits for that.
+    pub(crate) fn replace_libraries(&mut self, sources: &[Arc<[u8]>]) -> Result {
+        self.functions.apply(&[b"FUNCTION", b"FLUSH"])?;
+        sources.iter().try_for_each(|source| self.library(source))?;
+        let payload = libraries_payload(self.functions.libraries(), WriterOptions::default());
+        self.broadcast(0, &[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"])?;
+        self.flush()
     }
 
     pub(crate) fn databases(&self) -> usize {
@@ -297,6 +329,8 @@ pub(crate) fn open(nodes: &Nodes, loaded_keys: u64) -> Result {
     }
     for (shard, (mut primary, position)) in shards.iter().zip(primaries) {
         primary.call(&["HOLDFAST", "LOAD-END"])?;
+        // Only an open node accepts this. After a restore, there is no such library.
+        primary.try_call(&["FUNCTION", "DELETE", RECORD_LIBRARY])?;
         for (mut replica, _) in shard.replicas.iter().flat_map(|one| nodes.replica(one, &position))
         {
             replica.call(&["HOLDFAST", "LOAD-END"])?;

@@ -4,11 +4,10 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_wire::backup_agent::{ImportJob, Job};
+use holdfast_wire::backup_agent::{Instructions, Job, Progress};
 
-use super::Agent;
+use super::{Agent, importer};
 use crate::error::{Reason, Result, lock};
-use crate::import::Import;
 use crate::meter::now_ms;
 use crate::restore;
 use crate::store::Bucket;
@@ -39,28 +38,43 @@ pub(super) fn run(agent: &Agent, job: &Job) {
 }
 
 fn load(agent: &Agent, job: &Job) {
-    let may_open = |timeout| agent.wait(timeout, |given| given.open.then_some(())).is_some();
-    let mut delay = Duration::ZERO;
-    while !may_open(delay) {
-        let started = Instant::now();
-        let loaded = Target::connect(&agent.nodes)
-            .and_then(|mut target| Ok((attempt(agent, job, &mut target)?, target.keys()?)));
+    let requests = |given: &Instructions| (given.cutover.clone(), given.recopy.clone());
+    let (mut delay, mut seen) = (Duration::ZERO, (None, None));
+    loop {
+        // A new request of the user ends the delay.
+        agent.wait(delay, |given| (given.open || requests(given) != seen).then_some(()));
+        let (given, started) = (lock(&agent.state).instructions.clone(), Instant::now());
+        if given.open {
+            break;
+        }
+        seen = requests(&given);
+        let loaded = Target::connect(&agent.nodes).and_then(|mut target| {
+            let summary = match job {
+                Job::Import(job) => importer::attempt(agent, job, &mut target)?,
+                _ => Some(attempt(agent, job, &mut target)?),
+            };
+            summary.map(|summary| Ok((summary, target.keys()?))).transpose()
+        });
         let error = match loaded {
-            Ok((summary, keys)) => {
+            Ok(Some((summary, keys))) => {
                 lock(&agent.state).loaded_keys = keys;
                 agent.load.finish(Ok(summary));
                 break;
             }
+            Ok(None) => {
+                (lock(&agent.state).lag, delay) = (None, Duration::ZERO);
+                agent.load.update(|now| *now = Progress::default());
+                continue;
+            }
             Err(error) => error,
         };
         // Leave nothing half done, unless this may be the last copy of a source that is gone.
-        if !matches!(job, Job::Import(_))
-            || matches!(error.reason, Reason::TargetTooSmall | Reason::UnsupportedData)
-        {
+        if !matches!(job, Job::Import(_)) {
             let _ = Target::connect(&agent.nodes).and_then(|mut target| target.clear());
         }
         let is_cheap = agent.load.read().bytes == 0 && started.elapsed() < CHEAP_RETRY_MAX;
-        if lock(&agent.state).lag.take().is_some() && started.elapsed() > RETRY_MAX {
+        lock(&agent.state).lag = None;
+        if matches!(job, Job::Import(_)) && started.elapsed() > 2 * RETRY_MAX {
             delay = Duration::ZERO;
         }
         delay = (delay * 2)
@@ -71,9 +85,6 @@ fn load(agent: &Agent, job: &Job) {
 }
 
 fn attempt(agent: &Agent, job: &Job, target: &mut Target) -> Result<String> {
-    if let Job::Import(job) = job {
-        return import(agent, job, target);
-    }
     target.clear()?;
     let meter = &agent.load;
     let (keys, origin) = match job {
@@ -95,29 +106,5 @@ fn attempt(agent: &Agent, job: &Job, target: &mut Target) -> Result<String> {
         held => Reason::ContentMismatch.fail(format!(
             "read {keys} keys from {origin}, but the cluster has {held}; no key may occur twice"
         )),
-    }
-}
-
-fn import(agent: &Agent, job: &ImportJob, target: &mut Target) -> Result<String> {
-    let (mut import, mut checked) = (Import::begin(job, target, &agent.load)?, Instant::now());
-    loop {
-        // This comes first, so that a request from before this attempt is refused, not delayed.
-        let tried = lock(&agent.state).refused_cutover.clone().map(|(id, _)| id);
-        let request = lock(&agent.state).instructions.cutover.clone();
-        if let Some(request) = request.filter(|request| Some(&request.id) != tried.as_ref()) {
-            let (why, result) = match import.cut_over(&request) {
-                Ok(Ok(summary)) => return Ok(summary),
-                Ok(Err(why)) => (why, Ok(())),
-                Err(error) => (error.to_string(), Err(error)),
-            };
-            tracing::warn!("The cutover was refused: {why}.");
-            lock(&agent.state).refused_cutover = Some((request.id, why));
-            result?;
-        }
-        import.run_for(Duration::from_millis(20))?;
-        if checked.elapsed() >= Duration::from_secs(1) {
-            let lag = import.check()?;
-            (lock(&agent.state).lag, checked) = (lag, Instant::now());
-        }
     }
 }

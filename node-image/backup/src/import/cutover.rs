@@ -6,44 +6,45 @@ use holdfast_wire::backup_agent::Cutover;
 
 use super::Import;
 use super::compare::is_same;
-use crate::error::{Reason, Result};
+use super::pause::Pause;
+use crate::error::{Error, Reason, Result};
 use crate::meter::{date, now_ms};
 use crate::scratch::shown;
-use crate::target::Sink;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// For this long the source must have no writes. Meanwhile a sample of its keys is compared.
 const QUIET: Duration = Duration::from_millis(300);
 const BEHIND: &str = "the import did not catch up within 30 s; wait until its lag is small";
+const WRITTEN: &str = "the source still receives writes; stop its writers first";
 
 /// A summary, or why the import goes on.
 type Verdict = std::result::Result<String, String>;
 
+fn unpaused(error: &Error) -> String {
+    format!(
+        "failed to pause the source: {error}. Stop its writers instead, and cut over without \
+         --pause-source"
+    )
+}
+
 impl Import<'_> {
     pub(crate) fn cut_over(&mut self, request: &Cutover) -> Result<Verdict> {
-        if !self.is_copied() {
-            return Ok(Err("the first copy is not complete yet".to_owned()));
-        }
         if request.pause_seconds == 0 {
             return self.finish(request.full);
         }
-        let verdict = match self.pause(request.pause_seconds) {
+        let verdict = match self.start_pause(request.pause_seconds) {
             Ok(()) => self.finish(request.full),
-            Err(error) => Ok(Err(format!("failed to pause the source: {error}"))),
+            Err(error) => Ok(Err(unpaused(&error))),
         };
-        self.paused = None;
-        for primary in self.primaries.iter_mut().filter(|_| !matches!(verdict, Ok(Ok(_)))) {
-            // The pause also ends by itself.
-            let _ = primary.server.try_call(&["CLIENT", "UNPAUSE"]);
+        if let Some(pause) = self.pause.take().filter(|_| !matches!(verdict, Ok(Ok(_)))) {
+            pause.cancel(&self.source, &mut self.primaries);
         }
         verdict
     }
 
-    /// Starts or renews the pause of the source's writers.
-    pub(super) fn pause(&mut self, seconds: u32) -> Result {
-        self.paused = Some((seconds, Instant::now()));
-        let pause = ["CLIENT", "PAUSE", &format!("{seconds}000"), "WRITE"];
-        self.primaries.iter_mut().try_for_each(|one| one.server.call(&pause).map(drop))
+    fn start_pause(&mut self, seconds: u32) -> Result {
+        let pause = Pause::plan(&mut self.source, &mut self.primaries, seconds)?;
+        self.pause.insert(pause).start(&mut self.primaries)
     }
 
     fn finish(&mut self, is_full: bool) -> Result<Verdict> {
@@ -52,43 +53,51 @@ impl Import<'_> {
         let Some(writes) = self.drain(true)? else { return Ok(Err(BEHIND.to_owned())) };
         let (keys, keys_min, started) = (self.target.keys()?, self.source_keys()?, Instant::now());
         // The source also counts keys in other nodes' slots, and expired ones while it is paused.
-        let is_full =
-            is_full || keys < keys_min || self.feeds.iter().any(|feed| !feed.is_reliable());
+        // A proxy may count too few. Then each key of the copy must turn out to be equal.
+        let is_full = is_full
+            || !(keys_min..=keys_max).contains(&keys)
+            || self.feeds.iter().any(|feed| !feed.is_reliable());
         let compared = self.compare(is_full, writes)?;
         self.run_for(QUIET.saturating_sub(started.elapsed()))?;
-        match self.drain(false)? {
-            None => return Ok(Err(BEHIND.to_owned())),
-            Some(now) if now != writes || keys_min > keys_max => {
-                return Ok(Err(
-                    "the source still receives writes; stop its writers first".to_owned()
-                ));
-            }
-            Some(_) => drop(self.check()?),
+        if let Some(why) = self.unrest(writes)?.or((keys_min > keys_max).then_some(WRITTEN)) {
+            return Ok(Err(why.to_owned()));
         }
-        let counted = if keys <= keys_max {
-            compared
-        } else {
-            Err(format!("the source has {keys_min} keys and this cluster {keys}"))
-        };
+        self.source.confirm(&mut self.primaries)?;
+        let left = self.target.keys()?;
+        let counted = compared.and_then(|equal| {
+            let difference = || format!("the source has {equal} keys and this cluster {left}");
+            (keys <= keys_max || left <= equal).then_some(equal).ok_or_else(difference)
+        });
         let compared = counted.map_err(|difference| {
             Reason::ContentMismatch
                 .error(format!("{difference}; copying again, then repeat the cutover"))
         })?;
-        for (feed, primary) in self.feeds.iter().zip(&mut self.primaries) {
-            feed.libraries(primary)?.iter().try_for_each(|source| self.target.library(source))?;
-        }
+        self.check()?;
         let mut summary =
             format!("imported {} keys and compared {compared}", self.target.finish()?);
-        if let Some((seconds, since)) = self.paused {
-            let until_ms =
-                now_ms() - since.elapsed().as_millis() as i64 + i64::from(seconds) * 1000;
-            summary += &format!("; the source accepts writes again at {}", date(until_ms));
+        // The wait for the new replicas can outlast a short pause.
+        if let Some(pause) = &mut self.pause
+            && let Err(error) = pause.seal(&mut self.source, &mut self.primaries)
+        {
+            return Ok(Err(unpaused(&error)));
+        }
+        if let Some(why) = self.unrest(writes)? {
+            return Ok(Err(why.to_owned()));
+        }
+        self.source.check(&mut self.primaries)?;
+        if let Some(pause) = &self.pause {
+            summary += &format!("; the source accepts writes again at {}", date(pause.until_ms()));
         }
         Ok(Ok(summary))
     }
 
+    /// Why the source cannot count as quiet since it had made this many writes.
+    fn unrest(&mut self, writes: u64) -> Result<Option<&'static str>> {
+        Ok(self.drain(false)?.map_or(Some(BEHIND), |now| (now != writes).then_some(WRITTEN)))
+    }
+
     fn source_keys(&mut self) -> Result<u64> {
-        self.primaries.iter_mut().map(|one| Ok(one.info()?.databases().values().sum::<u64>())).sum()
+        self.primaries.iter_mut().try_fold(0, |sum, one| Ok(one.info()?.keys().saturating_add(sum)))
     }
 
     fn writes(&self) -> u64 {
@@ -96,7 +105,7 @@ impl Import<'_> {
     }
 
     /// Applies all that the source has done so far, and counts its writes. `None` after a timeout.
-    fn drain(&mut self, is_final: bool) -> Result<Option<u64>> {
+    pub(crate) fn drain(&mut self, is_final: bool) -> Result<Option<u64>> {
         self.set_goals(is_final)?;
         let started = Instant::now();
         while self.feeds.iter().any(|feed| feed.lag().0 > 0) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::loss::Census;
 use super::source::Primary;
 use crate::error::{Reason, Result};
 use crate::net::text;
@@ -10,16 +11,12 @@ use crate::target::{Target, no_database};
 
 const TYPES: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", "none"];
 
-/// Returns the number of keys.
-pub(super) fn check(primaries: &mut [Primary], target: &Target) -> Result<u64> {
-    let (mut keys, mut bytes) = (0_u64, 0_u64);
+pub(super) fn check(primaries: &mut [Primary], target: &Target) -> Result<Census> {
+    let mut bytes = 0_u64;
     for primary in primaries.iter_mut() {
         let info = primary.info()?;
-        for (db, count) in info.databases() {
-            if db >= target.databases() {
-                return Err(no_database(db));
-            }
-            keys = keys.saturating_add(count);
+        if let Some(db) = info.databases().into_keys().find(|db| *db >= target.databases()) {
+            return Err(no_database(db));
         }
         bytes = bytes.saturating_add(info.number("used_memory_dataset"));
     }
@@ -31,19 +28,24 @@ pub(super) fn check(primaries: &mut [Primary], target: &Target) -> Result<u64> {
             room >> 20
         ));
     }
-    primaries.iter_mut().try_for_each(check_types)?;
-    Ok(keys)
+    let mut census = Census::new();
+    primaries.iter_mut().try_for_each(|one| check_keys(one, target.databases(), &mut census))?;
+    Ok(census)
 }
 
-fn check_types(primary: &mut Primary) -> Result {
+fn check_keys(primary: &mut Primary, databases: usize, census: &mut Census) -> Result {
     let (mut cursor, mut unsupported, mut sample) = (primary.start_scan()?, BTreeMap::new(), None);
     while let Some((db, keys)) = primary.scan(&mut cursor)? {
+        if db >= databases && !keys.is_empty() {
+            return Err(no_database(db));
+        }
         primary.request_all(db, &["TYPE"], &keys)?;
         for key in keys {
             let kind = text(&primary.server.success()?);
             if !TYPES.contains(&kind.as_str()) {
                 unsupported.entry(kind).or_insert_with(|| (0, shown(&[&key]))).0 += 1_u64;
             }
+            census.add(db, &key);
             sample = Some((db, key));
         }
     }

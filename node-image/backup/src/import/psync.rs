@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use holdfast_store::rdb::Item;
 
 use super::Feed;
+use super::locate::Source;
 use super::route::Router;
-use super::source::{Primary, Source, TIMEOUT};
+use super::source::{Primary, TIMEOUT};
 use crate::error::Result;
 use crate::meter::Meter;
 use crate::net::topology::full_sync;
@@ -29,46 +30,53 @@ pub(super) struct Psync {
     stage: Stage,
     requests: Requests,
     router: Router,
+    /// The replication ID, while the stream can be continued from `offset`.
+    history: Option<String>,
     offset: u64,
     goal: u64,
     acked: Instant,
     heard: Instant,
 }
 
+/// Connects as a replica, and returns the first line of the reply to PSYNC.
+fn request_sync(
+    source: &Source<'_>,
+    primary: &Primary,
+    from: [&str; 2],
+) -> Result<(Connection, String)> {
+    let mut link = source.connect(&primary.server.address)?;
+    let reply =
+        link.try_call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "holdfast-rdb-14"])?;
+    if link.check(reply).is_err() {
+        return Ok((link, "-ERR REPLCONF is refused".to_owned()));
+    }
+    // Valkey sends field TTLs only to a replica that announces its version 9.
+    link.try_call(&["REPLCONF", "version", holdfast_node::VALKEY_VERSION])?;
+    link.send(&["PSYNC", from[0], from[1]])?;
+    let line = link.line()?;
+    // A newline also counts as a sign of life for the source's `repl-timeout`.
+    link.keep_stream_alive(b"\n")?;
+    Ok((link, line))
+}
+
 impl Psync {
     /// `None` if the source or the spec forbids PSYNC.
     pub(super) fn start(source: &Source<'_>, primary: &Primary) -> Result<Option<Self>> {
-        if source.job.scan_only {
+        if source.job.scan_only || source.job.once {
             return Ok(None);
         }
-        let mut link = source.connect(&primary.server.address)?;
-        let reply = link.try_call(&[
-            "REPLCONF",
-            "capa",
-            "eof",
-            "capa",
-            "psync2",
-            "capa",
-            "holdfast-rdb-14",
-        ])?;
-        let line = if link.check(reply).is_ok() {
-            // Valkey sends field TTLs only to a replica that announces its version 9.
-            link.try_call(&["REPLCONF", "version", holdfast_node::VALKEY_VERSION])?;
-            link.send(&["PSYNC", "?", "-1"])?;
-            link.line()?
-        } else {
-            "-ERR REPLCONF is refused".to_owned()
-        };
+        let (link, line) = request_sync(source, primary, ["?", "-1"])?;
         if line.starts_with("-ERR") || line.starts_with("-NOPERM") {
             tracing::info!("{} forbids replication ({line}); using SCAN and DUMP.", link.address);
             return Ok(None);
         }
-        let (_, offset) = full_sync(&line).ok_or_else(|| link.error(&line))?;
+        let (history, offset) = full_sync(&line).ok_or_else(|| link.error(&line))?;
         Ok(Some(Self {
             link,
             stage: Stage::Header,
             requests: Requests::default(),
             router: Router::new(primary.slots.clone())?,
+            history: Some(history),
             offset,
             goal: offset,
             acked: Instant::now(),
@@ -77,16 +85,17 @@ impl Psync {
     }
 
     fn apply(&mut self, bytes: &[u8], target: &mut Target) -> Result {
-        self.requests.feed(bytes, |args, raw| {
+        let applied = self.requests.feed(bytes, |args, raw| {
             self.offset += raw.len() as u64;
             self.router.apply(args, target)
-        })
+        });
+        applied.inspect_err(|_| self.history = None)
     }
 }
 
 impl Feed for Psync {
     fn step(&mut self, primary: &mut Primary, target: &mut Target, meter: &Meter) -> Result<bool> {
-        let is_busy = self.link.poll()?;
+        let is_busy = self.link.poll().map_err(|error| primary.explain_drop(error, "replica"))?;
         if is_busy {
             self.heard = Instant::now();
         } else if self.heard.elapsed() > TIMEOUT && (!self.is_copied() || self.goal > self.offset) {
@@ -126,12 +135,40 @@ impl Feed for Psync {
                 let bytes = self.link.take().to_vec();
                 self.apply(&bytes, target)?;
                 if self.acked.elapsed() >= ACK_INTERVAL {
-                    self.link.send(&["REPLCONF", "ACK", &self.offset.to_string()])?;
+                    let sent = self.link.send(&["REPLCONF", "ACK", &self.offset.to_string()]);
+                    sent.map_err(|error| primary.explain_drop(error, "replica"))?;
                     self.acked = Instant::now();
                 }
             }
         }
         Ok(is_busy)
+    }
+
+    fn is_delivering(&self) -> bool {
+        !matches!(self.stage, Stage::Header)
+    }
+
+    fn is_resumable(&self) -> bool {
+        self.is_copied() && self.history.is_some()
+    }
+
+    fn resume(&mut self, source: &Source<'_>, primary: &mut Primary) -> Result<bool> {
+        let Some(history) = &mut self.history else { return Ok(false) };
+        // A request that the source cannot serve would make it fork.
+        let (info, next) = (primary.info()?, self.offset + 1);
+        let is_shared = info.text("master_replid") == history
+            || info.text("master_replid2") == history && next <= info.number("second_repl_offset");
+        if !is_shared || !(1..=next).contains(&info.number("repl_backlog_first_byte_offset")) {
+            return Ok(false);
+        }
+        let (link, line) = request_sync(source, primary, [history, &next.to_string()])?;
+        let Some(renamed) = line.strip_prefix("+CONTINUE") else { return Ok(false) };
+        if !renamed.is_empty() {
+            renamed.trim().clone_into(history);
+        }
+        (self.link, self.requests) = (link, Requests::default());
+        (self.goal, self.heard) = (self.offset, Instant::now());
+        Ok(true)
     }
 
     fn is_copied(&self) -> bool {
@@ -158,7 +195,7 @@ impl Feed for Psync {
         true
     }
 
-    fn libraries(&self, _: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
-        Ok(self.router.scratch.libraries())
+    fn libraries(&self) -> Vec<Arc<[u8]>> {
+        self.router.scratch.libraries()
     }
 }

@@ -2,27 +2,30 @@
 //!
 //! The subscription precedes the scan, and a changed key is copied whole. Some changes have no
 //! notification. For those of consumer groups, all streams are copied again at the cutover. A flush
-//! is found by the cutover's comparison.
+//! is found by the cutover's comparison. A one-time copy has no subscription.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_store::rdb::payload_libraries;
 use holdfast_store::value::Value;
+use holdfast_wire::resp::request::encode;
 
 use super::Feed;
-use super::source::{Cursor, Primary, Source};
+use super::locate::Source;
+use super::source::{Cursor, Primary};
 use crate::error::{Reason, Result};
 use crate::meter::Meter;
 use crate::net::{Connection, text};
 use crate::target::Target;
 
 const BATCH_KEYS: usize = 100;
+const SUBSCRIBE: [&str; 2] = ["PSUBSCRIBE", "__keyevent@*"];
 
 type Keys = BTreeSet<(usize, Vec<u8>)>;
 
 pub(super) struct Scan {
-    events: Connection,
+    events: Option<Connection>,
     cursor: Option<Cursor>,
     /// The keys that are being copied, and those that have changed since they were chosen.
     copying: Keys,
@@ -31,6 +34,8 @@ pub(super) struct Scan {
     unanswered_pings: u64,
     writes: u64,
     is_reliable: bool,
+    /// As of the last goal. Their changes have no notification.
+    libraries: Vec<Arc<[u8]>>,
 }
 
 /// False if that is unknown.
@@ -40,19 +45,43 @@ fn has_notifications(primary: &mut Primary) -> Result<bool> {
     let classes = reply.as_array().and_then(|pair| pair.get(1)).map(text);
     if classes.as_ref().is_some_and(|classes| !classes.contains('E') || !classes.contains('A')) {
         return Reason::InvalidSettings.fail(format!(
-                "{} cannot be followed; allow PSYNC and REPLCONF, or set its notify-keyspace-events to EA",
+                "{} cannot be followed; allow PSYNC and REPLCONF, set its notify-keyspace-events to EA, \
+                 or set import.once for a one-time copy",
                 primary.server.address
             ));
     }
     Ok(classes.is_some())
 }
 
+fn libraries_of(primary: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
+    if !primary.is_redis_7 {
+        return Ok(Vec::new());
+    }
+    let reply = primary.server.try_call(&["FUNCTION", "DUMP"])?;
+    if text(&reply).starts_with("ERR unknown") {
+        return Ok(Vec::new());
+    }
+    let sources = payload_libraries(primary.server.check(reply)?.as_bytes().unwrap_or_default());
+    Ok(sources
+        .map_err(|problem| primary.server.error(problem))?
+        .into_iter()
+        .map(Arc::from)
+        .collect())
+}
+
 impl Scan {
     pub(super) fn start(source: &Source<'_>, primary: &mut Primary) -> Result<Self> {
-        let is_reliable = has_notifications(primary)?;
-        let mut events = source.connect(&primary.server.address)?;
-        events.call(&["PSUBSCRIBE", "__keyevent@*"])?;
-        let scan = Self {
+        let (mut events, mut is_reliable) = (None, false);
+        if !source.job.once {
+            is_reliable = has_notifications(primary)?;
+            let events = events.insert(source.connect(&primary.server.address)?);
+            events.call(&SUBSCRIBE).map_err(|error| {
+                error.reason.error(format!("{error}; or set import.once for a one-time copy"))
+            })?;
+            // Subscribing again changes nothing, and its reply differs from that to PING.
+            events.keep_stream_alive(&encode(&SUBSCRIBE))?;
+        }
+        Ok(Self {
             events,
             cursor: Some(primary.start_scan()?),
             copying: Keys::new(),
@@ -61,13 +90,17 @@ impl Scan {
             unanswered_pings: 0,
             writes: 0,
             is_reliable,
-        };
-        scan.libraries(primary).map(|_| scan)
+            libraries: libraries_of(primary)?,
+        })
     }
 
     fn read_events(&mut self, primary: &Primary) -> Result {
-        while let Some(reply) = self.events.buffered_reply()? {
-            let reply = self.events.check(reply)?;
+        let Some(events) = &mut self.events else { return Ok(()) };
+        while let Some(reply) = events.buffered_reply()? {
+            let reply = events.check(reply)?;
+            if matches!(reply.as_array(), Some([_, _, _])) {
+                continue;
+            }
             let Some([_, _, channel, key]) = reply.as_array() else {
                 // The answer to PING follows the notifications of everything before it.
                 self.unanswered_pings = self.unanswered_pings.saturating_sub(1);
@@ -113,7 +146,8 @@ impl Feed for Scan {
         // The source drops a subscriber that falls behind, so notifications come first.
         for _ in 0..64 {
             self.read_events(primary)?;
-            if !self.events.poll()? {
+            let polled = self.events.as_mut().map_or(Ok(false), Connection::poll);
+            if !polled.map_err(|error| primary.explain_drop(error, "pubsub"))? {
                 break;
             }
         }
@@ -136,15 +170,17 @@ impl Feed for Scan {
     }
 
     fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
+        self.libraries = libraries_of(primary)?;
+        let Some(events) = &mut self.events else { return Ok(()) };
         self.is_reliable = self.is_reliable && has_notifications(primary)?;
         if self.unanswered_pings > 60 {
-            return Err(self.events.error("the subscription is silent"));
+            return Err(events.error("the subscription is silent"));
         }
         if is_final {
             self.changed.append(&mut self.streams);
         }
         self.unanswered_pings += 1;
-        self.events.send(&["PING"])
+        events.send(&["PING"]).map_err(|error| primary.explain_drop(error, "pubsub"))
     }
 
     fn lag(&self) -> (u64, &'static str) {
@@ -160,17 +196,7 @@ impl Feed for Scan {
         self.is_reliable
     }
 
-    fn libraries(&self, primary: &mut Primary) -> Result<Vec<Arc<[u8]>>> {
-        let reply = primary.server.try_call(&["FUNCTION", "DUMP"])?;
-        if !primary.is_redis_7 || text(&reply).starts_with("ERR unknown") {
-            return Ok(Vec::new());
-        }
-        let sources =
-            payload_libraries(primary.server.check(reply)?.as_bytes().unwrap_or_default());
-        Ok(sources
-            .map_err(|problem| primary.server.error(problem))?
-            .into_iter()
-            .map(Arc::from)
-            .collect())
+    fn libraries(&self) -> Vec<Arc<[u8]>> {
+        self.libraries.clone()
     }
 }

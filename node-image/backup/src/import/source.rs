@@ -1,35 +1,31 @@
-//! Finds the primaries of a standalone, Sentinel or cluster source, and reads keys from them.
+//! Reads the state and the keys of one primary of the source.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_wire::backup_agent::ImportJob;
 use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::{SlotSet, key_slot};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
 
-use crate::error::{Reason, Result};
+use crate::error::{Error, Result};
 use crate::meter::now_ms;
-use crate::net::topology::{host_of, unserved};
-use crate::net::{Connection, Tls, read_password, text};
+use crate::net::{Connection, text};
 use crate::target::{Entry, decode};
 
+/// Databases are probed in groups of this size, up to a limit for proxies that accept any number.
+const PROBED_AT_ONCE: usize = 16;
+const PROBED_MAX: usize = 1024;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The reply to INFO.
 pub(super) struct Info(String);
 
 impl Info {
-    fn of(server: &mut Connection) -> Result<Self> {
+    pub(super) fn of(server: &mut Connection) -> Result<Self> {
         Ok(Self(text(&server.call(&["INFO"])?)))
     }
 
-    fn text(&self, name: &str) -> &str {
+    pub(super) fn text(&self, name: &str) -> &str {
         self.0
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
@@ -44,6 +40,14 @@ impl Info {
             .unwrap_or(0)
     }
 
+    pub(super) fn keys(&self) -> u64 {
+        self.databases().into_values().fold(0, u64::saturating_add)
+    }
+
+    fn overflows(&self) -> Option<u64> {
+        self.text("client_output_buffer_limit_disconnections").parse().ok()
+    }
+
     /// The number of keys in each database that has any.
     pub(super) fn databases(&self) -> BTreeMap<usize, u64> {
         let parse = |line: &str| {
@@ -54,140 +58,46 @@ impl Info {
     }
 }
 
-pub(super) struct Source<'a> {
-    pub(super) job: &'a ImportJob,
-    sentinel: Option<Connection>,
-    is_cluster: bool,
-}
-
-fn tls_config(job: &ImportJob) -> std::result::Result<ClientConfig, Box<dyn std::error::Error>> {
-    let read = |file: &str| std::fs::read(format!("{}/{file}", job.tls_dir.as_ref()?)).ok();
-    let mut roots = RootCertStore::empty();
-    match read("ca.crt") {
-        Some(pem) => roots = holdfast_pki::roots_from_pem(&pem)?,
-        None => {
-            roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec());
-        }
-    }
-    let builder = ClientConfig::builder().with_root_certificates(roots);
-    let Some((chain, key)) = read("tls.crt").zip(read("tls.key")) else {
-        return Ok(builder.with_no_client_auth());
-    };
-    let chain = CertificateDer::pem_slice_iter(&chain).collect::<std::result::Result<_, _>>()?;
-    Ok(builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&key)?)?)
-}
-
-impl<'a> Source<'a> {
-    pub(super) fn new(job: &'a ImportJob) -> Result<Self> {
-        let mut source = Self { job, sentinel: None, is_cluster: false };
-        if job.sentinel_name.is_some() {
-            source.sentinel =
-                Some(source.log_in(&job.address, None, job.sentinel_password_file.as_deref())?);
-        }
-        Ok(source)
-    }
-
-    fn log_in(
-        &self,
-        address: &str,
-        user: Option<&str>,
-        password_file: Option<&str>,
-    ) -> Result<Connection> {
-        // Certificates rarely list the IP addresses that a cluster or a Sentinel announces.
-        let is_ip = host_of(address).parse::<IpAddr>().is_ok();
-        let host = host_of(if is_ip { &self.job.address } else { address });
-        let name = self.job.server_name.clone().or(Some(host.to_owned()));
-        let config = self.job.tls.then(|| tls_config(self.job)).transpose();
-        let config = config
-            .map_err(|error| Reason::InvalidSettings.error(format!("tls.secretName: {error}")))?;
-        let tls = config.map(|config| Tls { config: Arc::new(config), name });
-        let mut server =
-            Connection::open(address, tls, Duration::from_secs(10), Reason::SourceUnavailable)?;
-        if user.is_some() || password_file.is_some() {
-            let password = password_file.map(read_password).transpose()?.unwrap_or_default();
-            server
-                .call(&["AUTH"].into_iter().chain(user).chain([&*password]).collect::<Vec<_>>())?;
-        }
-        server.set_timeout(TIMEOUT)?;
-        Ok(server)
-    }
-
-    pub(super) fn connect(&self, address: &str) -> Result<Connection> {
-        self.log_in(address, self.job.username.as_deref(), self.job.password_file.as_deref())
-    }
-
-    fn first_address(&mut self) -> Result<String> {
-        let Some((sentinel, name)) = self.sentinel.as_mut().zip(self.job.sentinel_name.as_ref())
-        else {
-            return Ok(self.job.address.clone());
-        };
-        match sentinel.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])?.as_array() {
-            Some([host, port]) => Ok(format!("{}:{}", text(host), text(port))),
-            _ => Reason::InvalidSettings
-                .fail(format!("Sentinel does not know {name:?}; correct sentinel.name")),
-        }
-    }
-
-    pub(super) fn primaries(&mut self) -> Result<Vec<Primary>> {
-        let address = self.first_address()?;
-        let mut server = self.connect(&address)?;
-        let info = Info::of(&mut server)?;
-        if !info.text("sentinel_masters").is_empty() {
-            return Reason::InvalidSettings
-                .fail(format!("{address} is a Sentinel; set sentinel.name"));
-        }
-        self.is_cluster = info.number("cluster_enabled") == 1;
-        if !self.is_cluster {
-            return Ok(vec![Primary::new(server, String::new(), SlotSet::full())?]);
-        }
-        let shards = server.shards("CLUSTER")?;
-        if !unserved(&shards).is_empty() {
-            return Err(server.error("some slots of the source have no serving primary"));
-        }
-        let owners = shards.into_iter().filter(|shard| !shard.slots.is_empty());
-        owners
-            .map(|shard| Primary::new(self.connect(&shard.primary)?, shard.id, shard.slots))
-            .collect()
-    }
-
-    /// Whether each primary still is one, and has all keys of the same slots.
-    pub(super) fn is_unchanged(&mut self, primaries: &mut [Primary]) -> Result<bool> {
-        for primary in primaries {
-            let is_same = if self.is_cluster {
-                let own =
-                    primary.server.shards("CLUSTER")?.into_iter().find(|one| one.id == primary.id);
-                own.is_some_and(|own| own.slots == primary.slots && !own.has_open_slots)
-            } else {
-                self.first_address()? == primary.server.address
-                    && primary.info()?.text("role") != "slave"
-            };
-            if !is_same {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-}
-
 /// A primary of the source, with a connection for ordinary commands.
 pub(super) struct Primary {
     pub(super) server: Connection,
-    id: String,
+    pub(super) id: String,
     pub(super) slots: SlotSet,
     db: usize,
     /// It has PEXPIRETIME and functions.
     pub(super) is_redis_7: bool,
+    /// How many clients it had dropped for their output buffers, if it reports that.
+    overflows: Option<u64>,
 }
 
 impl Primary {
-    fn new(mut server: Connection, id: String, slots: SlotSet) -> Result<Self> {
+    pub(super) fn new(mut server: Connection, id: String, slots: SlotSet) -> Result<Self> {
         let info = Info::of(&mut server)?;
         if info.text("role") == "slave" {
             return Err(
                 server.error("it is a replica, and may lack writes; set address to its primary")
             );
         }
-        Ok(Self { server, id, slots, db: 0, is_redis_7: info.number("redis_version") >= 7 })
+        // The documented ACL rules do not allow PING.
+        server.keep_alive(&["INFO", "cluster"])?;
+        let (is_redis_7, overflows) = (info.number("redis_version") >= 7, info.overflows());
+        Ok(Self { server, id, slots, db: 0, is_redis_7, overflows })
+    }
+
+    /// Adds the likely cause to the error of a stream. `class` is `replica` or `pubsub`.
+    pub(super) fn explain_drop(&mut self, error: Error, class: &str) -> Error {
+        let Some(info) = self.info().ok().filter(|info| info.text("role") != "slave") else {
+            return error;
+        };
+        let verdict = match info.overflows() {
+            None => "a likely cause is that its output buffer for the import has overflowed",
+            now if now > self.overflows => "its output buffer for the import has overflowed",
+            Some(_) => return error,
+        };
+        error.reason.error(format!(
+            "{error}; {verdict}. Raise client-output-buffer-limit for the class {class} at the \
+             source, or import while it gets fewer writes"
+        ))
     }
 
     pub(super) fn info(&mut self) -> Result<Info> {
@@ -206,11 +116,31 @@ impl Primary {
         Ok(())
     }
 
+    /// INFO may leave out databases, so each one that can be selected is probed.
     pub(super) fn start_scan(&mut self) -> Result<Cursor> {
-        Ok(Cursor {
-            databases: self.info()?.databases().into_keys().rev().collect(),
-            at: "0".to_owned(),
-        })
+        let mut databases: BTreeSet<usize> = self.info()?.databases().into_keys().collect();
+        databases.insert(0);
+        for first in (1..PROBED_MAX).step_by(PROBED_AT_ONCE) {
+            let (group, mut requests) = (first..first + PROBED_AT_ONCE, Vec::new());
+            for db in group.clone() {
+                encode_into(&mut requests, &["SELECT", &db.to_string()]);
+                encode_into(&mut requests, &["SCAN", "0", "COUNT", "1"]);
+            }
+            self.server.write(&requests)?;
+            for db in group.clone() {
+                let (selected, page) = (self.server.reply()?, self.server.success()?);
+                if text(&selected) == "OK" {
+                    let is_empty = matches!(page.as_array(),
+                        Some([at, Value::Array(keys)]) if text(at) == "0" && keys.is_empty());
+                    databases.extend((!is_empty).then_some(db));
+                    self.db = db;
+                }
+            }
+            if self.db != group.end - 1 {
+                break;
+            }
+        }
+        Ok(Cursor { databases: databases.into_iter().rev().collect(), at: "0".to_owned() })
     }
 
     /// The next keys and their database, or `None` at the end.

@@ -1,8 +1,8 @@
 //! A RESP connection that can also be polled, and read as raw bytes after PSYNC.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::sync::Arc;
+use std::io::{self, ErrorKind};
+use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use holdfast_wire::resp::Value;
@@ -11,8 +11,10 @@ use holdfast_wire::resp::value::Parser;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
+use super::Requests;
+use super::keepalive::{self, Transport, Wire};
 use super::topology::split_address;
-use crate::error::{Error, Reason, Result};
+use crate::error::{Error, Reason, Result, lock};
 
 const READ_BYTES: usize = 128 << 10;
 
@@ -22,15 +24,31 @@ pub(crate) struct Tls {
     pub(crate) name: Option<String>,
 }
 
-trait Transport: Read + Write + Send {}
-impl<T: Read + Write + Send> Transport for T {}
+/// Lets another thread end the calls that are blocked on some connections.
+#[derive(Default)]
+pub(crate) struct Sockets(Mutex<Vec<Weak<TcpStream>>>);
+
+impl Sockets {
+    pub(crate) fn add(&self, connection: &Connection) {
+        let mut all = lock(&self.0);
+        all.retain(|socket| socket.strong_count() > 0);
+        all.push(Arc::downgrade(&connection.socket));
+    }
+
+    pub(crate) fn disconnect(&self) {
+        for socket in lock(&self.0).drain(..).filter_map(|socket| socket.upgrade()) {
+            // The peer may have closed it already.
+            let _ = socket.shutdown(Shutdown::Both);
+        }
+    }
+}
 
 pub(crate) struct Connection {
     pub(crate) address: String,
     /// The reason of this connection's errors.
     reason: Reason,
-    socket: TcpStream,
-    transport: Box<dyn Transport>,
+    socket: Arc<TcpStream>,
+    wire: Arc<Mutex<Wire>>,
     parser: Parser,
     /// `buffer[start..end]` is unread.
     buffer: Vec<u8>,
@@ -74,8 +92,8 @@ impl Connection {
         let (socket, transport) = connect(address, tls, timeout)
             .map_err(|error| reason.error(format!("failed to connect to {address}: {error}")))?;
         let (address, parser, buffer) = (address.to_owned(), Parser::default(), Vec::new());
-        let connection =
-            Self { address, reason, socket, transport, parser, buffer, start: 0, end: 0 };
+        let (socket, wire) = (Arc::new(socket), Arc::new(Mutex::new(Wire::new(transport))));
+        let connection = Self { address, reason, socket, wire, parser, buffer, start: 0, end: 0 };
         connection.set_timeout(timeout)?;
         Ok(connection)
     }
@@ -89,13 +107,28 @@ impl Connection {
         self.reason.error(format!("{}: {why}", self.address))
     }
 
+    /// Sends this request whenever the connection is idle, and discards its replies.
+    pub(crate) fn keep_alive(&self, request: &[&str]) -> Result {
+        keepalive::start(&self.wire, encode(request), true).map_err(|error| self.error(error))
+    }
+
+    /// The same for a connection that carries a stream. Its reader gets any replies.
+    pub(crate) fn keep_stream_alive(&self, bytes: &[u8]) -> Result {
+        keepalive::start(&self.wire, bytes.to_vec(), false).map_err(|error| self.error(error))
+    }
+
+    /// Sends whole requests.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result {
-        let written = self.transport.write_all(bytes).and_then(|()| self.transport.flush());
-        written.map_err(|error| self.error(error))
+        let mut count = 0;
+        Requests::default().feed(bytes, |_, _| {
+            count += 1;
+            Ok(())
+        })?;
+        lock(&self.wire).write(bytes, count).map_err(|error| self.error(error))
     }
 
     pub(crate) fn send<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result {
-        self.write(&encode(args))
+        lock(&self.wire).write(&encode(args), 1).map_err(|error| self.error(error))
     }
 
     /// A request whose error reply is an error.
@@ -137,7 +170,7 @@ impl Connection {
         ))
     }
 
-    fn reply(&mut self) -> Result<Value> {
+    pub(crate) fn reply(&mut self) -> Result<Value> {
         loop {
             match self.buffered_reply()? {
                 Some(reply) => return Ok(reply),
@@ -147,12 +180,16 @@ impl Connection {
     }
 
     pub(crate) fn buffered_reply(&mut self) -> Result<Option<Value>> {
-        let parsed = self.parser.next(&self.buffer[self.start..self.end]);
-        let Some((reply, used)) = parsed.map_err(|error| self.error(error))? else {
-            return Ok(None);
-        };
-        self.consume(used);
-        Ok(Some(reply))
+        loop {
+            let parsed = self.parser.next(&self.buffer[self.start..self.end]);
+            let Some((reply, used)) = parsed.map_err(|error| self.error(error))? else {
+                return Ok(None);
+            };
+            self.consume(used);
+            if lock(&self.wire).is_for_owner() {
+                return Ok(Some(reply));
+            }
+        }
     }
 
     /// The next line that is not a keepalive.
@@ -191,24 +228,30 @@ impl Connection {
 
     /// Waits for more bytes.
     pub(crate) fn fill(&mut self) -> Result {
-        if self.read()? { Ok(()) } else { Err(self.error("timed out")) }
+        if self.read(true)? { Ok(()) } else { Err(self.error("timed out")) }
     }
 
     /// Reads without waiting. True if there were more bytes.
     pub(crate) fn poll(&mut self) -> Result<bool> {
-        self.socket.set_nonblocking(true).map_err(|error| self.error(error))?;
-        let result = self.read();
-        self.socket.set_nonblocking(false).map_err(|error| self.error(error))?;
-        result
+        self.read(false)
     }
 
-    fn read(&mut self) -> Result<bool> {
+    fn read(&mut self, may_wait: bool) -> Result<bool> {
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
         }
         self.buffer.resize(self.end + READ_BYTES, 0);
-        match self.transport.read(&mut self.buffer[self.end..]) {
+        // The lock also keeps a keepalive from meeting a socket that does not block.
+        let mut wire = lock(&self.wire);
+        let mut read = || wire.transport.read(&mut self.buffer[self.end..]);
+        let result = if may_wait {
+            read()
+        } else {
+            let result = self.socket.set_nonblocking(true).and_then(|()| read());
+            self.socket.set_nonblocking(false).and(result)
+        };
+        match result {
             Ok(0) => return Err(self.error("the connection was closed")),
             Ok(bytes) => self.end += bytes,
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),

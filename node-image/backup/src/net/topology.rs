@@ -16,6 +16,18 @@ pub(crate) struct Shard {
     pub(crate) has_open_slots: bool,
 }
 
+/// A line of CLUSTER NODES, whatever the node's health.
+pub(crate) struct Member {
+    pub(crate) id: String,
+    pub(crate) address: String,
+    /// The announced host name, or nothing.
+    pub(crate) hostname: String,
+    /// The ID of its primary, or `-`.
+    pub(crate) primary: String,
+    /// It is the node that was asked.
+    pub(crate) is_own: bool,
+}
+
 /// The host and the port. An IPv6 address need not have brackets.
 pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
@@ -24,6 +36,30 @@ pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
 
 pub(crate) fn host_of(address: &str) -> &str {
     split_address(address).map_or(address, |(host, _)| host)
+}
+
+/// `field` is `ip:port@bus-port,hostname,name=value...`.
+fn client_address(field: &str, host: &str) -> String {
+    let address = field.split(['@', ',']).next().unwrap_or_default();
+    format!("{}{address}", if host_of(address).is_empty() { host } else { "" })
+}
+
+/// All nodes that have completed their handshake. `host` is as for [`parse`].
+pub(crate) fn members(text: &str, host: &str) -> Vec<Member> {
+    let member = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [id, address, flags, primary, ..] = fields.as_slice() else { return None };
+        let has = |flag| flags.split(',').any(|one| one == flag);
+        let hostname = address.split(',').nth(1).filter(|name| !name.contains('='));
+        (!has("handshake")).then(|| Member {
+            id: (*id).to_owned(),
+            address: client_address(address, host),
+            hostname: hostname.unwrap_or_default().to_owned(),
+            primary: (*primary).to_owned(),
+            is_own: has("myself"),
+        })
+    };
+    text.lines().filter_map(member).collect()
 }
 
 /// The shards by node ID. `host` is that of the asked node, which may not know its own.
@@ -35,8 +71,7 @@ pub(crate) fn parse(text: &str, host: &str) -> Option<Vec<Shard>> {
             return None;
         };
         let has = |flag| flags.split(',').any(|one| one == flag);
-        let address = address.split(['@', ',']).next()?;
-        let address = format!("{}{address}", if host_of(address).is_empty() { host } else { "" });
+        let address = client_address(address, host);
         if has("fail") || has("handshake") || has("noaddr") {
             continue;
         }

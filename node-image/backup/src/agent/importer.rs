@@ -1,0 +1,212 @@
+//! Runs one attempt of an import, and obeys the user's requests during it.
+//!
+//! ```text
+//!   read the record ─> check the source ─> replace the copy ─> follow <─> resume
+//!          │                  │                                   │
+//!          └── force          └── SourceLostData                  └── cutover, force, recopy
+//! ```
+//!
+//! A call to the source can block for a minute. A second thread therefore refuses the cutovers that
+//! cannot succeed, and disconnects the source if it delays a forced one.
+
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+
+use holdfast_wire::backup_agent::{Cutover, ImportJob};
+
+use super::Agent;
+use crate::error::{Error, Reason, Result, lock};
+use crate::import::{Import, Record};
+use crate::net::Sockets;
+use crate::target::Target;
+
+const STEP: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a forced cutover waits for the last writes of a source that does not answer.
+const FORCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+struct Importer<'a> {
+    agent: &'a Agent,
+    job: &'a ImportJob,
+    sockets: Sockets,
+    /// The target has a complete copy, of this attempt or an earlier one.
+    is_whole: AtomicBool,
+    is_over: AtomicBool,
+}
+
+/// Returns the summary, or `None` if the user has asked for a new copy.
+pub(super) fn attempt(
+    agent: &Agent,
+    job: &ImportJob,
+    target: &mut Target,
+) -> Result<Option<String>> {
+    let record = Record::read(target)?;
+    let (is_whole, is_over) = (record.is_whole.into(), false.into());
+    let importer = Importer { agent, job, sockets: Sockets::default(), is_whole, is_over };
+    {
+        let refused = &mut lock(&agent.state).refused_cutover;
+        *refused = refused.take().or(record.refused_cutover.clone());
+    }
+    importer.refuse_hopeless();
+    let result = std::thread::scope(|scope| {
+        scope.spawn(|| importer.watch());
+        let result = if importer.is_forced() { Ok(None) } else { importer.run(record, target) };
+        importer.is_over.store(true, SeqCst);
+        result
+    });
+    if matches!(result, Ok(Some(_))) || !importer.is_forced() {
+        return result;
+    }
+    let keys = target.finish()?;
+    Ok(Some(format!("kept {keys} keys as they were, without comparing them with the source")))
+}
+
+impl Importer<'_> {
+    /// The cutover that has not been tried yet.
+    fn request(&self) -> Option<Cutover> {
+        let state = lock(&self.agent.state);
+        let tried = state.refused_cutover.as_ref().map(|(id, _)| id);
+        state.instructions.cutover.clone().filter(|request| Some(&request.id) != tried)
+    }
+
+    fn is_forced(&self) -> bool {
+        self.is_whole.load(SeqCst)
+            && self.request().is_some_and(|request| request.force && request.pause_seconds == 0)
+    }
+
+    /// The user's consent to give up the copy, unless that copy has used it up.
+    fn consent(&self, record: &Record) -> Option<String> {
+        let given = lock(&self.agent.state).instructions.recopy.clone();
+        given.filter(|id| Some(id) != record.recopy.as_ref())
+    }
+
+    fn refuse(&self, request: Cutover, why: String) {
+        tracing::warn!("The cutover was refused: {why}.");
+        lock(&self.agent.state).refused_cutover = Some((request.id, why));
+    }
+
+    /// A request is refused, not delayed, so that it cannot take effect when nobody expects it.
+    fn refuse_hopeless(&self) {
+        let Some(request) = self.request() else { return };
+        let is_following = lock(&self.agent.state).lag.is_some();
+        let why = if request.force && request.pause_seconds > 0 {
+            "a forced cutover cannot pause the source; leave out --pause-source".to_owned()
+        } else if !self.is_whole.load(SeqCst) {
+            "the first copy is not complete yet".to_owned()
+        } else if request.force || is_following {
+            return;
+        } else {
+            let failure = self.agent.load.read().failure;
+            let why = failure.map_or("it is being checked".to_owned(), |one| one.message);
+            format!("the source is not being followed: {why}")
+        };
+        self.refuse(request, why);
+    }
+
+    fn watch(&self) {
+        let mut unforced = Instant::now();
+        while !self.is_over.load(SeqCst) {
+            self.refuse_hopeless();
+            if !self.is_forced() {
+                unforced = Instant::now();
+            } else if unforced.elapsed() > FORCE_TIMEOUT {
+                self.sockets.disconnect();
+            }
+            std::thread::sleep(STEP);
+        }
+    }
+
+    fn run(&self, old: Record, target: &mut Target) -> Result<Option<String>> {
+        let meter = &self.agent.load;
+        let mut import = Import::connect(self.job, old, &self.sockets, target, meter)?;
+        if self.consent(&import.record).is_none() {
+            import.check_loss()?;
+        }
+        while !self.is_forced() && !import.is_delivering()? {}
+        if self.is_forced() {
+            return Ok(None);
+        }
+        self.is_whole.store(false, SeqCst);
+        let recopy = lock(&self.agent.state).instructions.recopy.clone();
+        import.replace_copy(recopy)?;
+        let result = self.follow(&mut import);
+        match result.as_ref().map_err(|error| error.reason) {
+            Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
+            Ok(None) => import.save()?,
+            // This copy cannot be completed. The error of the attempt says more than one from here.
+            Err(Reason::TargetTooSmall | Reason::UnsupportedData) if !import.record.is_whole => {
+                let _ = Target::connect(&self.agent.nodes).and_then(|mut target| target.clear());
+            }
+            Err(_) => drop(import.save()),
+        }
+        result
+    }
+
+    fn follow(&self, import: &mut Import<'_>) -> Result<Option<String>> {
+        let mut checked = Instant::now();
+        while self.consent(&import.record).is_none() {
+            if self.is_forced() {
+                return import.drain(true).map(|_| None);
+            }
+            match self.step(import, &mut checked) {
+                Ok(None) => {}
+                Ok(summary) => return Ok(summary),
+                Err(error) => self.resume(import, error)?,
+            }
+        }
+        Ok(None)
+    }
+
+    fn step(&self, import: &mut Import<'_>, checked: &mut Instant) -> Result<Option<String>> {
+        let is_following = lock(&self.agent.state).lag.is_some();
+        if let Some(request) = self.request().filter(|request| is_following && !request.force) {
+            match import.cut_over(&request) {
+                Ok(Ok(summary)) => return Ok(Some(summary)),
+                Ok(Err(why)) => self.refuse(request, why),
+                Err(error) => {
+                    self.refuse(request, error.to_string());
+                    return Err(error);
+                }
+            }
+        }
+        import.run_for(STEP)?;
+        if checked.elapsed() < CHECK_INTERVAL && import.is_copied() == import.record.is_whole {
+            return Ok(None);
+        }
+        import.record.refused_cutover.clone_from(&lock(&self.agent.state).refused_cutover);
+        let lag = import.check()?;
+        self.is_whole.store(import.record.is_whole, SeqCst);
+        if self.job.once && import.record.is_whole {
+            return import.finish_once().map(Some);
+        }
+        (lock(&self.agent.state).lag, *checked) = (lag, Instant::now());
+        Ok(None)
+    }
+
+    /// Waits for the source, and continues its streams. Fails if that needs a new copy.
+    fn resume(&self, import: &mut Import<'_>, error: Error) -> Result {
+        if error.reason != Reason::SourceUnavailable || !import.is_resumable() {
+            return Err(error);
+        }
+        tracing::warn!("Lost the source; trying to resume: {error}.");
+        let report = |error: Option<&Error>| {
+            self.agent.load.update(|now| now.failure = error.map(Into::into));
+        };
+        report(Some(&error));
+        lock(&self.agent.state).lag = None;
+        import.save()?;
+        while !self.is_forced() && self.consent(&import.record).is_none() {
+            std::thread::sleep(CHECK_INTERVAL);
+            match import.resume() {
+                Ok(true) => {
+                    report(None);
+                    return Ok(());
+                }
+                Ok(false) => break,
+                Err(next) if next.reason == Reason::SourceUnavailable => report(Some(&next)),
+                Err(next) => return Err(next),
+            }
+        }
+        Err(error)
+    }
+}
