@@ -8,7 +8,7 @@ use super::parse::integer_32;
 use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::REDIS_VERSION;
 use crate::engine::acl::{self, mounted};
-use crate::engine::clients::{ClientKind, ReplyMode, watch};
+use crate::engine::clients::{ClientKind, ReplyMode, peers, watch};
 use crate::engine::core::Core;
 
 const COMMON: Flags = Flags::LOADING.and(Flags::STALE).and(Flags::FAST);
@@ -143,8 +143,12 @@ fn auth(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 
 fn authenticate(ctx: &mut Ctx<'_>, user: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let id = ctx.client;
-    let as_peer = || mounted::authenticate_peer(ctx.core, user, password);
-    let Some(user) = ctx.core.acl.authenticate(user, password).or_else(as_peer) else {
+    let as_peer = mounted::authenticate_peer(ctx.core, user, password);
+    let is_peer = as_peer.is_some();
+    if !is_peer {
+        peers::reject_surplus(ctx.core, id)?;
+    }
+    let Some(user) = as_peer.or_else(|| ctx.core.acl.authenticate(user, password)) else {
         ctx.core.shared.stats.auth_failures.add(1);
         let command = ctx.args.first().copied().unwrap_or_default().to_vec();
         acl::log_refusal(ctx.core, id, "auth", "toplevel", command, user.to_vec());
@@ -153,6 +157,7 @@ fn authenticate(ctx: &mut Ctx<'_>, user: &[u8], password: &[u8]) -> Result<(), C
     if let Some(client) = ctx.core.clients.get_mut(id) {
         client.user = user;
         client.authenticated = true;
+        (client.is_peer, client.is_surplus) = (is_peer, false);
     }
     Ok(())
 }
@@ -325,6 +330,7 @@ fn reset(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     client.readonly = false;
     client.redirects = false;
     client.no_evict = false;
+    client.is_peer = false;
     client.no_touch = false;
     client.skips_commit = false;
     client.reply_mode = ReplyMode::On;

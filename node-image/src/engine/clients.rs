@@ -11,6 +11,7 @@ pub mod monitor;
 pub mod output;
 pub(crate) mod output_limit;
 pub mod pause;
+pub(crate) mod peers;
 pub mod pubsub;
 pub mod tracking;
 pub(crate) mod unix_socket;
@@ -201,6 +202,12 @@ pub struct Client {
     pub no_evict: bool,
     /// It sends keys of a migration, so `maxmemory-clients` does not limit its input.
     pub is_migration: bool,
+    /// It has authenticated with the peer password: another node, or the backup agent.
+    pub(crate) is_peer: bool,
+    /// It reads snapshots or the replication stream for backups.
+    pub(crate) is_observer: bool,
+    /// It exceeds `maxclients`, and may only authenticate as a peer.
+    pub(crate) is_surplus: bool,
     /// CLIENT NO-TOUCH.
     pub no_touch: bool,
     /// CLIENT DURABILITY OFF.
@@ -285,6 +292,9 @@ impl Client {
             waits_unanswered: false,
             no_evict: false,
             is_migration: false,
+            is_peer: false,
+            is_observer: false,
+            is_surplus: false,
             no_touch: false,
             skips_commit: false,
             created_ms: now_ms,

@@ -142,8 +142,11 @@ fn admit_and_run(core: &mut Core, id: ClientId, args: &[&[u8]], reply: &mut Repl
     let translated = core.config.renamed.translated(args);
     let args = translated.as_ref().map_or(args, |own| own.as_deref().unwrap_or(args));
     let admitted = match &translated {
-        Ok(_) => checks::admit(core, id, args, asking),
-        Err(_) => checks::Admitted::Refused { command: None, error: checks::unknown(args) },
+        // Peers know only the original names.
+        Err(_) if !core.clients.get(id).is_some_and(|client| client.is_peer) => {
+            checks::Admitted::Refused { command: None, error: checks::unknown(args) }
+        }
+        _ => checks::admit(core, id, args, asking),
     };
     match admitted {
         checks::Admitted::Run { command, slot } => {

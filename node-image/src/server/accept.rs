@@ -11,8 +11,8 @@ use socket2::{SockRef, TcpKeepalive};
 
 use super::EventLoop;
 use crate::config::{Config, Name};
-use crate::engine::clients::ClientKind;
 use crate::engine::clients::listeners::watch;
+use crate::engine::clients::{ClientKind, peers};
 use crate::engine::core::Core;
 use crate::engine::standalone::{Destination, Incoming, destination};
 use crate::net::listen::read_port;
@@ -110,7 +110,7 @@ fn route(core: &mut Core, incoming: Incoming) {
     let from = From::Network { address: incoming.address, is_external, is_reader };
     match destination(core, incoming.secured) {
         // `welcome` sends the rejection.
-        _ if is_reader || rejection(core, &from).is_some() => {}
+        _ if is_reader || peers::is_full(core) || rejection(core, &from).is_some() => {}
         Destination::Primary(primary) => {
             let relayed = TcpStream::connect(primary).and_then(|primary| {
                 set_options(&core.config, &primary);
@@ -216,10 +216,9 @@ fn secure(core: &Core, socket: TcpStream, secured: bool) -> Option<Socket> {
 
 /// The error line for a connection that this node does not accept.
 fn rejection(core: &Core, from: &From) -> Option<&'static str> {
-    let connections = core.clients.len() + core.standalone.sockets();
     if core.is_cluster() && core.config.yes(Name::HoldfastArbiter) {
         Some("-ERR This node is an arbiter and serves no clients\r\n")
-    } else if connections >= core.config.size(Name::Maxclients) {
+    } else if peers::is_full(core) && !peers::has_surplus_room(core) {
         Some("-ERR max number of clients reached\r\n")
     } else if core.acl.is_open() && !from.is_loopback() && core.config.yes(Name::ProtectedMode) {
         Some(
@@ -238,7 +237,7 @@ fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
         core.shared.stats.rejected_connections.add(1);
         return send_away(socket, line);
     }
-    let open = core.acl.is_open();
+    let (open, is_surplus) = (core.acl.is_open(), peers::is_full(core));
     let now_ms = core.now_ms;
     let id = core.clients.add(ClientKind::Normal, None, now_ms);
     let token = Token(CLIENT_TOKENS + id.place);
@@ -261,6 +260,7 @@ fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
         client.is_reader = matches!(from, From::Network { is_reader: true, .. });
         client.user = std::sync::Arc::clone(core.acl.default_user());
         client.authenticated = open;
+        client.is_surplus = is_surplus;
     }
 }
 

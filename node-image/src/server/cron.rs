@@ -44,6 +44,7 @@ impl EventLoop {
         expire_keys(core, hz);
         if self.ticks.is_multiple_of(u64::try_from(hz).unwrap_or(10)) {
             cut_silent_clients(core);
+            clients::peers::reject_silent(core);
             standalone::dismiss_stranded(core);
             publish_report(core);
             self.to_accept = true;
@@ -106,6 +107,7 @@ fn cut_silent_clients(core: &mut Core) {
     let silent = |c: &clients::Client| {
         let normal = c.kind == clients::ClientKind::Normal;
         let idle = timeout_ms > 0
+            && !c.is_peer
             && !c.is_waiting()
             && !core.monitors.contains(&c.id)
             && c.subscriptions.is_empty()

@@ -276,9 +276,13 @@ fn waiting_bytes(client: &Client) -> usize {
     client.input.len() - client.input_start
 }
 
+fn query_buffer_limit(core: &Core, client: &Client) -> usize {
+    if client.is_unlimited() { usize::MAX } else { core.config.size(Name::ClientQueryBufferLimit) }
+}
+
 /// The limit on a client's unparsed bytes.
 fn input_bytes_max(core: &Core, client: &Client) -> usize {
-    let limit = core.config.size(Name::ClientQueryBufferLimit);
+    let limit = query_buffer_limit(core, client);
     if dispatch::is_admitted(core, client) { limit } else { UNAUTHENTICATED_BYTES_MAX.min(limit) }
 }
 
@@ -286,7 +290,7 @@ fn input_bytes_max(core: &Core, client: &Client) -> usize {
 fn check_input_size(core: &mut Core, id: ClientId) {
     let Some(client) = core.clients.get(id) else { return };
     let waiting = waiting_bytes(client);
-    let (queued, limit) = (client.multi_bytes(), core.config.size(Name::ClientQueryBufferLimit));
+    let (queued, limit) = (client.multi_bytes(), query_buffer_limit(core, client));
     // An unauthenticated client may have sent a whole pipeline behind its AUTH; only a request
     // that is not complete within the limit is too much.
     let is_too_long = waiting > input_bytes_max(core, client) && !client.is_waiting();

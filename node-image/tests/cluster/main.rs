@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod agent_limits;
 mod arbiters;
 mod atomic_migration;
 mod backup_agent;

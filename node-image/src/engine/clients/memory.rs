@@ -167,6 +167,7 @@ impl Client {
     /// The class of `client-output-buffer-limit` that it belongs to.
     pub fn output_class(&self) -> &'static str {
         match self.kind {
+            _ if self.is_unlimited() => "",
             ClientKind::Normal if !self.subscriptions.is_empty() => "pubsub",
             ClientKind::Normal => "normal",
             ClientKind::Replica => "slave",
@@ -184,7 +185,13 @@ impl Client {
     }
 
     fn counts(&self) -> bool {
-        self.kind == ClientKind::Normal && self.socket.is_some()
+        self.kind == ClientKind::Normal && self.socket.is_some() && !self.is_uncounted()
+    }
+
+    /// True for the backup agent. Its buffers are as large as the key that it reads, and must
+    /// evict neither clients nor keys. A migration's buffers are about to become keys.
+    pub(crate) fn is_uncounted(&self) -> bool {
+        self.is_peer && !self.is_migration
     }
 
     /// Takes out the query buffer and the parser, so that requests can run from them.
@@ -320,10 +327,10 @@ impl Core {
             return;
         }
         if let Some(client) = self.clients.get_mut(id) {
+            client.is_migration |= client.is_receiving_key();
             let counts = client.counts();
             let bytes = if counts { client.memory_bytes() } else { 0 };
             let before = std::mem::replace(&mut client.counted_bytes, bytes);
-            client.is_migration |= client.is_receiving_key();
             let claims = if counts && !client.close_now { client.bounded_bytes() } else { 0 };
             let claimed = std::mem::replace(&mut client.claims, claims);
             let all = &mut self.clients;
@@ -349,7 +356,7 @@ impl Core {
     pub(crate) fn evict_clients_to(&mut self, max: usize) {
         self.count_clients();
         let mut sum = self.clients.claims;
-        let evictable = |c: &&Client| c.counts() && !c.no_evict && !c.close_now;
+        let evictable = |c: &&Client| c.counts() && !c.no_evict && !c.is_peer && !c.close_now;
         let mut largest: Vec<(usize, ClientId)> =
             self.clients.iter().filter(evictable).map(|c| (c.claims, c.id)).collect();
         largest.sort_unstable_by(|left, right| right.cmp(left));

@@ -234,7 +234,9 @@ pub(super) fn with_args<R>(
 }
 
 fn limits_of(core: &Core, client: &Client) -> Limits {
-    if checks::is_admitted(core, client) {
+    if client.is_peer {
+        Limits::authenticated(usize::MAX >> 1)
+    } else if checks::is_admitted(core, client) {
         Limits::authenticated(core.config.size(Name::ProtoMaxBulkLen))
     } else {
         Limits::UNAUTHENTICATED
@@ -249,7 +251,7 @@ fn holds_back(core: &mut Core, id: ClientId) -> bool {
         || core.config.output_limit("normal") != (0, 0, 0);
     let Some(client) = core.clients.get_mut(id) else { return false };
     let full = client.output.len() > BATCH_REPLY_BYTES_MAX;
-    client.held_back = full && !has_limit && client.kind == ClientKind::Normal;
+    client.held_back = full && (!has_limit || client.is_peer) && client.kind == ClientKind::Normal;
     client.held_back
 }
 

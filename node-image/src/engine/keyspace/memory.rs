@@ -197,7 +197,7 @@ pub struct Usage {
     pub clients_exempt: usize,
     /// Keys received so far in a full sync.
     pub incoming: usize,
-    /// Connections of replicas.
+    /// Connections of replicas and of the backup agent.
     pub replicas: usize,
     /// Bytes waiting to be written to the append-only file.
     pub file: usize,
@@ -218,6 +218,7 @@ impl Usage {
         for client in core.clients.iter() {
             match client.kind {
                 ClientKind::Replica => replicas += client.memory_bytes(),
+                _ if client.is_uncounted() => replicas += client.memory_bytes(),
                 _ => clients += client.memory_bytes(),
             }
         }

@@ -204,8 +204,9 @@ impl Feed {
 /// sync. Returns the bytes to send immediately.
 pub fn on_psync(core: &mut Core, client: ClientId, asked: Option<(&[u8], u64)>) -> Vec<u8> {
     let now_ms = core.now_ms;
+    let is_observer = core.replication.feed.of(client, now_ms).is_observer;
     if let Some(connection) = core.clients.get_mut(client) {
-        connection.kind = ClientKind::Replica;
+        (connection.kind, connection.is_observer) = (ClientKind::Replica, is_observer);
     }
     // The stream cannot continue from a partial snapshot.
     let takes_all = core.replication.feed.of(client, now_ms).parts == Parts::ALL;

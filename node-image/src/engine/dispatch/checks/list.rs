@@ -10,7 +10,7 @@ use super::{comes_through_pauses, ends_queueing, is_admitted, refuse_in_subscrib
 use crate::config::Name;
 use crate::engine::acl;
 use crate::engine::clients::pause::PauseMode;
-use crate::engine::clients::{Client, ClientId, ClientKind};
+use crate::engine::clients::{Client, ClientId, ClientKind, peers};
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure;
 use crate::engine::dispatch::fast_path::PlainRequest;
@@ -43,6 +43,7 @@ pub(super) struct Check {
 #[allow(clippy::inline_always, reason = "see above")]
 #[inline(always)]
 pub(super) fn each<E>(mut visit: impl FnMut(Check) -> Result<(), E>) -> Result<(), E> {
+    visit(MAXCLIENTS)?;
     visit(AUTHENTICATION)?;
     visit(NO_MULTI)?;
     visit(ACL)?;
@@ -120,6 +121,16 @@ fn refuse_with(error: Option<CommandError>) -> Result<(), Stop> {
 fn wait_if(condition: bool) -> Result<(), Stop> {
     if condition { Err(Stop::Wait) } else { Ok(()) }
 }
+
+/// A connection beyond `maxclients`. AUTH rejects it too, unless it is a peer.
+const MAXCLIENTS: Check = Check {
+    decide: |core, request| match request.command.name {
+        "auth" => Ok(()),
+        _ => peers::reject_surplus(core, request.id).map_err(Stop::Refuse),
+    },
+    is_idle: |_, client| !client.is_surplus,
+    passes: None,
+};
 
 const AUTHENTICATION: Check = Check {
     decide: |core, request| {
@@ -236,7 +247,9 @@ const REPLICATION: Check = Check {
     decide: |core, request| {
         let applies = request.is_external()
             && request.some_have.has(Flags::WRITE)
-            && !request.awaits_failover(core);
+            && !request.awaits_failover(core)
+            // A load waits for the replicas at its end.
+            && (core.replication.is_replica() || !core.config.yes(Name::HoldfastBootstrap));
         if applies { refuse_with(replication::refuse_write(core)) } else { Ok(()) }
     },
     is_idle: |core, _| {

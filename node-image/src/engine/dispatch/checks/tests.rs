@@ -17,6 +17,7 @@ const SET: &[&[u8]] = &[b"SET", b"k", b"v"];
 
 const CASES: &[Case] = &[
     ("not authenticated", require_password, SET),
+    ("beyond maxclients", |core, id| core.clients.get_mut(id).unwrap().is_surplus = true, SET),
     ("denied by ACL", |core, id| say(core, id, &["ACL", "SETUSER", "default", "-set"]), SET),
     ("key denied by ACL", |core, id| allow_keys(core, id, "~a*"), SET),
     ("read-only key", |core, id| allow_keys(core, id, "%R~k*"), SET),

@@ -1,0 +1,66 @@
+//! Exempts the cluster's own connections from the limits that are meant for applications.
+//!
+//! A peer is the backup agent or another node, and has authenticated with the peer password. That
+//! is not known yet when `maxclients` applies. So a few surplus connections are accepted, and each
+//! is rejected with its first request unless that makes it a peer.
+
+use super::{Client, ClientId, ClientKind};
+use crate::config::Name;
+use crate::engine::core::Core;
+use crate::messages::reply::CommandError;
+
+/// How many connections may exceed `maxclients`. `config/open_files.rs` reserves their descriptors.
+const SURPLUS_MAX: usize = 32;
+/// How long a surplus connection may take to authenticate.
+const SURPLUS_MS_MAX: i64 = 1000;
+
+const TOO_MANY: &str = "ERR max number of clients reached";
+
+impl Client {
+    /// True if no limit for clients applies. A replica keeps the output limit of its class.
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.is_peer && (self.kind == ClientKind::Normal || self.is_observer)
+    }
+}
+
+/// Whether a new connection would exceed `maxclients`.
+pub(crate) fn is_full(core: &Core) -> bool {
+    connections(core) >= core.config.size(Name::Maxclients)
+}
+
+/// Whether a connection beyond `maxclients` gets the chance to authenticate as a peer.
+pub(crate) fn has_surplus_room(core: &Core) -> bool {
+    core.config.peer_secret.is_some()
+        && connections(core) < core.config.size(Name::Maxclients).saturating_add(SURPLUS_MAX)
+}
+
+fn connections(core: &Core) -> usize {
+    core.clients.len() + core.standalone.sockets()
+}
+
+/// Ends a surplus connection after the error that this returns. Any other passes.
+pub(crate) fn reject_surplus(core: &mut Core, id: ClientId) -> Result<(), CommandError> {
+    if !core.clients.get(id).is_some_and(|client| client.is_surplus) {
+        return Ok(());
+    }
+    core.shared.stats.rejected_connections.add(1);
+    core.close_after_reply(id);
+    Err(CommandError::new(TOO_MANY))
+}
+
+/// Rejects the surplus connections that have not authenticated in time.
+pub(crate) fn reject_silent(core: &mut Core) {
+    let is_late = |client: &&Client| {
+        client.is_surplus && !client.close_now && core.now_ms - client.created_ms > SURPLUS_MS_MAX
+    };
+    let late = core.clients.iter().filter(is_late);
+    for (id, is_told) in late.map(|one| (one.id, one.close_after_reply)).collect::<Vec<_>>() {
+        if is_told {
+            // The error cannot be sent, as during a TLS handshake.
+            core.close(id);
+        } else {
+            core.push(id, format!("-{TOO_MANY}\r\n").as_bytes());
+            let _ = reject_surplus(core, id);
+        }
+    }
+}
