@@ -6,6 +6,7 @@
 
 mod compare;
 mod cutover;
+mod expiry;
 mod locate;
 mod loss;
 mod pause;

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, LazyLock};
 
 use holdfast_node::engine::core::{Core, Parts};
+use holdfast_node::engine::scripting::CallObserver;
 use holdfast_node::messages::mailbox;
 use holdfast_node::messages::shared::Shared;
 use holdfast_store::limits::{HashSeed, Limits};
@@ -72,6 +73,31 @@ impl Scratch {
         if is_filler(args) {
             return Ok(());
         }
+        self.run(args)
+    }
+
+    /// Runs a script in a database, and shows its commands to `observer`.
+    pub(crate) fn run_observed(
+        &mut self,
+        db: usize,
+        args: &[&[u8]],
+        observer: CallObserver,
+    ) -> Result {
+        self.run(&[b"SELECT", db.to_string().as_bytes()])?;
+        self.0.scripts.observer = Some(observer);
+        let result = self.run(args);
+        self.0.scripts.observer = None;
+        self.run(&[b"SELECT", b"0"]).and(result)
+    }
+
+    /// Deletes all keys.
+    pub(crate) fn clear(&mut self) {
+        self.0.store.flush_all();
+        while self.0.store.reclaim(usize::from(u16::MAX)) {}
+    }
+
+    /// Runs any request.
+    pub(crate) fn run(&mut self, args: &[&[u8]]) -> Result {
         let result = self.0.apply_loaded(args);
         while self.0.store.reclaim(usize::from(u16::MAX)) {}
         result.map_err(|error| {

@@ -3,6 +3,8 @@
 //! Any error ends the load, and the next attempt starts by deleting everything. So a failover or a
 //! slot migration of the target cannot lose a write unnoticed.
 
+mod scan;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -195,10 +197,6 @@ impl Target {
     /// Keys with the same owner can be used in one request.
     pub(crate) fn owner(&self, key: &[u8]) -> usize {
         self.owners[usize::from(key_slot(key).0)]
-    }
-
-    pub(crate) fn is_sharded(&self) -> bool {
-        self.primaries.len() > 1
     }
 
     /// Queues a request for the owner of `key`.

@@ -134,6 +134,14 @@ const SUBCOMMANDS: &[Command] = &[
         ..SUB
     },
     Command {
+        name: "load-scan",
+        arity: 5,
+        complexity: "O(1) for each call",
+        summary: "Iterates over the keys during an import.",
+        handler: agent::scan,
+        ..SUB
+    },
+    Command {
         name: "load-end",
         arity: 2,
         complexity: "O(1)",

@@ -24,6 +24,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Instant;
 
+use holdfast_wire::resp::ReplyBuf;
+
 use crate::config::{Config, Name};
 use crate::lua::api::sha1_hex;
 use crate::lua::runtime::Engine;
@@ -86,6 +88,10 @@ impl Running {
     }
 }
 
+/// Gets the database, the arguments and the reply of each command that a script has called. It may
+/// replace the reply.
+pub type CallObserver = Box<dyn FnMut(usize, &[&[u8]], &mut ReplyBuf)>;
+
 /// The command thread's scripting state.
 #[derive(Default)]
 pub struct Scripts {
@@ -105,6 +111,8 @@ pub struct Scripts {
     pub running: Option<Running>,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may run commands that are normally denied to them.
     pub runs_denied_commands: bool,
+    /// Set by the backup agent, which runs the scripts of an import's source on some of its keys.
+    pub observer: Option<CallObserver>,
 }
 
 impl Scripts {

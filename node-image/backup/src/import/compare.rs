@@ -25,7 +25,9 @@ pub(super) fn is_same((a, a_ms): &Entry, (b, b_ms): &Entry, now_ms: i64) -> bool
                 })
             }),
             (Value::Stream(a), Value::Stream(b)) => {
-                entries(a).eq(entries(b)) && groups(a).eq(groups(b))
+                a.log.last_id == b.log.last_id
+                    && entries(a).eq(entries(b))
+                    && groups(a).eq(groups(b))
             }
             (Value::String(a), Value::String(b)) => {
                 *a.text() == *b.text() || is_same_sketch(&a.text(), &b.text())

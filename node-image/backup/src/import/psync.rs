@@ -75,7 +75,7 @@ impl Psync {
             link,
             stage: Stage::Header,
             requests: Requests::default(),
-            router: Router::new(primary.slots.clone())?,
+            router: Router::new(primary)?,
             history: Some(history),
             offset,
             goal: offset,
@@ -84,12 +84,13 @@ impl Psync {
         }))
     }
 
-    fn apply(&mut self, bytes: &[u8], target: &mut Target) -> Result {
+    fn apply(&mut self, bytes: &[u8], primary: &mut Primary, target: &mut Target) -> Result {
         let applied = self.requests.feed(bytes, |args, raw| {
             self.offset += raw.len() as u64;
-            self.router.apply(args, target)
+            self.router.apply(args, self.offset, primary, target)
         });
-        applied.inspect_err(|_| self.history = None)
+        applied.inspect_err(|_| self.history = None)?;
+        self.router.recopy(self.offset >= self.goal, primary, target)
     }
 }
 
@@ -116,10 +117,10 @@ impl Feed for Psync {
                         target.put(db as usize, &key, &value, expires_at_ms.map(|at| at as i64))
                     }
                     Item::Library(source) => {
-                        self.router.apply(&[b"FUNCTION", b"LOAD", &source], target)
+                        self.router.apply(&[b"FUNCTION", b"LOAD", &source], 0, primary, target)
                     }
                     Item::Aux { key, value } if key == b"repl-stream-db" => {
-                        self.router.apply(&[b"SELECT", &value], target)
+                        self.router.apply(&[b"SELECT", &value], 0, primary, target)
                     }
                     _ => Ok(()),
                 })?;
@@ -128,12 +129,12 @@ impl Feed for Psync {
                     rdb.reader.leftover().get(*mark_bytes..).filter(|_| rdb.reader.is_ended());
                 if let Some(rest) = rest.map(<[u8]>::to_vec) {
                     self.stage = Stage::Stream;
-                    self.apply(&rest, target)?;
+                    self.apply(&rest, primary, target)?;
                 }
             }
             Stage::Stream => {
                 let bytes = self.link.take().to_vec();
-                self.apply(&bytes, target)?;
+                self.apply(&bytes, primary, target)?;
                 if self.acked.elapsed() >= ACK_INTERVAL {
                     let sent = self.link.send(&["REPLCONF", "ACK", &self.offset.to_string()]);
                     sent.map_err(|error| primary.explain_drop(error, "replica"))?;
@@ -166,6 +167,7 @@ impl Feed for Psync {
         if !renamed.is_empty() {
             renamed.trim().clone_into(history);
         }
+        self.router.resume();
         (self.link, self.requests) = (link, Requests::default());
         (self.goal, self.heard) = (self.offset, Instant::now());
         Ok(true)
@@ -175,7 +177,8 @@ impl Feed for Psync {
         matches!(self.stage, Stage::Stream)
     }
 
-    fn set_goal(&mut self, primary: &mut Primary, _: bool) -> Result {
+    fn set_goal(&mut self, primary: &mut Primary, is_final: bool) -> Result {
+        self.router.set_goal(is_final);
         if self.is_copied() && self.goal <= self.offset {
             self.heard = Instant::now();
         }
@@ -184,7 +187,7 @@ impl Feed for Psync {
     }
 
     fn lag(&self) -> (u64, &'static str) {
-        (self.goal.saturating_sub(self.offset), "bytes")
+        (self.goal.saturating_sub(self.offset).max(self.router.is_behind().into()), "bytes")
     }
 
     fn writes(&self) -> u64 {
@@ -192,7 +195,7 @@ impl Feed for Psync {
     }
 
     fn is_reliable(&self) -> bool {
-        true
+        self.router.is_reliable
     }
 
     fn libraries(&self) -> Vec<Arc<[u8]>> {

@@ -1,130 +1,254 @@
 //! Sends each request of a source's replication stream to the shard that owns its keys.
 //!
-//! A standalone source can write keys of several shards in one request. DEL and MSET are split. For
-//! any other, the keys are fetched from the target, changed here, and written back. Transactions
-//! are not kept together, because no client can see the target.
+//! ```text
+//!   request                                        what happens
+//!   keys of one shard                              it is sent there
+//!   DEL, MSET or SMOVE across shards               it is split
+//!   any other across shards                        its keys are fetched, changed here, written back
+//!   a script of Redis 6                            it runs here, and its writes are routed
+//!   one whose result depends on the server         its keys are copied from the source
+//!   an unknown one                                 the same; the source names its keys
+//! ```
+//!
+//! Transactions are not kept together, because no client can see the target.
 
-use holdfast_node::commands::table;
-use holdfast_node::engine::dispatch::keys;
-use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
+mod flush;
+mod recopy;
+mod request;
+mod script;
 
+use std::time::{Duration, Instant};
+
+use holdfast_wire::resp::Value;
+use holdfast_wire::slot::{SlotSet, key_slot};
+
+use super::source::Primary;
 use crate::error::{Reason, Result};
 use crate::meter::now_ms;
+use crate::net::text;
 use crate::scratch::{Scratch, is_filler, is_one_of, shown};
 use crate::target::{Target, no_database};
+use recopy::{Part, Recopies};
+use request::{Keys, number};
+
+/// The time between two goals for running requests across shards here. Each moves whole keys, so
+/// beyond this they are copied once for many requests.
+const LOCAL_TIME_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct Router {
     slots: SlotSet,
+    is_redis_7: bool,
     db: usize,
-    /// Has the source's functions, and keys only for one request.
+    /// Has the source's functions and scripts, and keys only for one request.
     pub(super) scratch: Scratch,
+    recopies: Recopies,
+    local_time: Duration,
     pub(super) writes: u64,
-}
-
-fn unsupported(args: &[&[u8]]) -> Result {
-    Reason::UnsupportedData.fail(format!(
-        "the source has run {}, which this cluster does not support; stop the clients that use it",
-        shown(args)
-    ))
-}
-
-fn database(arg: &[u8]) -> usize {
-    std::str::from_utf8(arg).ok().and_then(|text| text.parse().ok()).unwrap_or(usize::MAX)
+    /// False after a request whose effect on the keys is not certain.
+    pub(super) is_reliable: bool,
 }
 
 impl Router {
-    pub(super) fn new(slots: SlotSet) -> Result<Self> {
-        Ok(Self { slots, db: 0, scratch: Scratch::new(now_ms())?, writes: 0 })
+    pub(super) fn new(primary: &Primary) -> Result<Self> {
+        Ok(Self {
+            slots: primary.slots.clone(),
+            is_redis_7: primary.is_redis_7,
+            db: 0,
+            scratch: Scratch::new(now_ms())?,
+            recopies: Recopies::default(),
+            local_time: Duration::ZERO,
+            writes: 0,
+            is_reliable: true,
+        })
     }
 
-    pub(super) fn apply(&mut self, args: &[&[u8]], target: &mut Target) -> Result {
+    /// Applies the request that ends at `offset`.
+    pub(super) fn apply(
+        &mut self,
+        args: &[&[u8]],
+        offset: u64,
+        primary: &mut Primary,
+        target: &mut Target,
+    ) -> Result {
         let is = |names: &[&str]| is_one_of(args, names);
+        self.recopies.advance(offset);
+        if let Some(slots) = flush::named_slots(args) {
+            return self.flush_slots(&slots, 0..target.databases(), target);
+        }
+        if is(&["script"]) && !self.is_redis_7 {
+            return self.scratch.run(args);
+        }
         if is_filler(args) || is(&["multi", "exec"]) {
             return Ok(());
         }
         if let ([_, db], true) = (args, is(&["select"])) {
-            self.db = database(db);
+            self.db = number(db);
             return Ok(());
         }
-        self.writes += u64::from(!is(&["del", "unlink", "hdel"]));
+        // Readers cause PFCOUNT, and expirations cause the others.
+        self.writes += u64::from(!is(&["del", "unlink", "hdel", "pfcount"]));
         if is(&["function"]) {
-            return self.scratch.apply(args);
+            self.scratch.apply(args)
+        } else if is(&["eval", "evalsha"]) {
+            self.run_script(args, target)
+        } else if is(&["flushall", "flushdb", "swapdb"]) {
+            self.write_databases(self.db, args, target)
+        } else if let Some(keys) = Keys::of(args) {
+            self.split(self.db, args, &keys, target)
+        } else {
+            self.copy_unknown(args, primary)
         }
-        check_databases(args, target)?;
-        if is(&["flushall", "flushdb", "swapdb"]) {
-            return match self.slots.len() {
-                SLOTS if self.db < target.databases() => target.broadcast(self.db, args),
-                SLOTS if is(&["flushdb"]) => Ok(()),
-                SLOTS => target.broadcast(0, args),
-                _ => Reason::SourceUnavailable
-                    .fail("a shard of the source was flushed; copying again"),
-            };
+    }
+
+    /// Makes [`Router::is_behind`] true until the keys that are due by the goal have been copied.
+    pub(super) fn set_goal(&mut self, is_final: bool) {
+        self.local_time = Duration::ZERO;
+        self.recopies.set_goal(is_final);
+    }
+
+    /// After a failover, a key that was read ahead of the stream may have writes that are lost.
+    pub(super) fn resume(&mut self) {
+        self.recopies.distrust_ahead();
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.recopies.is_behind()
+    }
+
+    /// Copies the keys that are due from the source. It must be called between requests.
+    pub(super) fn recopy(
+        &mut self,
+        is_at_goal: bool,
+        primary: &mut Primary,
+        target: &mut Target,
+    ) -> Result {
+        self.recopies.copy(is_at_goal, primary, target)
+    }
+
+    fn write(&mut self, db: usize, args: &[&[u8]], target: &mut Target) -> Result {
+        match Keys::of(args) {
+            Some(keys) => self.split(db, args, &keys, target),
+            None => self.write_databases(db, args, target),
         }
-        let command = table::get().find_request(args).filter(|command| command.is_write());
-        let positions =
-            command.and_then(|command| keys::positions(command, args)).unwrap_or_default();
-        let keys: Vec<&[u8]> = positions.iter().filter_map(|at| args.get(*at).copied()).collect();
-        let Some(first) = keys.first() else { return unsupported(args) };
-        if is(&["mset", "msetnx", "msetex"]) {
-            return self.set_each(args, &positions, target);
+    }
+
+    fn split(&mut self, db: usize, args: &[&[u8]], keys: &Keys<'_>, target: &mut Target) -> Result {
+        let is = |names: &[&str]| is_one_of(args, names);
+        match args {
+            _ if is(&["mset", "msetnx", "msetex"]) => self.set_each(db, args, keys, target),
+            [_, _, _, ..] if is(&["del", "unlink"]) => {
+                keys.all.iter().try_for_each(|key| self.write(db, &[b"UNLINK", key], target))
+            }
+            [_, from, to, member] if is(&["smove"]) && from != to => {
+                self.write(db, &[b"SREM", from, member], target)?;
+                self.write(db, &[b"SADD", to, member], target)
+            }
+            _ => self.write_keys(db, args, keys, target),
         }
-        if !self.slots.contains(key_slot(first)) {
+    }
+
+    fn write_keys(
+        &mut self,
+        db: usize,
+        args: &[&[u8]],
+        keys: &Keys<'_>,
+        target: &mut Target,
+    ) -> Result {
+        let Some(first) = keys.all.first().filter(|key| self.slots.contains(key_slot(key))) else {
             // The source is importing the slot. The import starts again if that completes.
             return Ok(());
+        };
+        let to_db = request::destination_db(args).unwrap_or(db);
+        if db.max(to_db) >= target.databases() {
+            return Err(no_database(db.max(to_db)));
         }
-        // A pattern of SORT reads keys that the request does not name.
-        if is(&["sort"])
-            && target.is_sharded()
-            && args.iter().skip(2).any(|arg| arg.contains(&b'*'))
+        let is_one_shard = keys.all.iter().all(|key| target.owner(key) == target.owner(first));
+        let in_both = [db, to_db].into_iter().take(1 + usize::from(db != to_db));
+        let inputs = in_both.clone().flat_map(|db| keys.all.iter().map(move |key| (db, *key)));
+        let mut part = inputs.filter_map(|(db, key)| self.recopies.part(db, key)).max();
+        if request::is_inexact(args, self.is_redis_7)
+            || !is_one_shard && self.local_time > LOCAL_TIME_MAX
         {
-            return unsupported(args);
+            part = Some(Part::Whole);
+        } else if request::has_relative_ttl(args) {
+            part = part.max(Some(Part::Expiry));
         }
-        if keys.iter().all(|key| target.owner(key) == target.owner(first)) {
-            target.write(self.db, first, args)
-        } else if is(&["del", "unlink"]) {
-            keys.iter().try_for_each(|key| target.replace(self.db, key, None))
-        } else {
-            self.run_here(args, keys, target)
+        if let Some(part) = part {
+            for db in in_both {
+                keys.written.iter().for_each(|key| self.recopies.add(db, key, part));
+            }
+        }
+        match part {
+            Some(Part::Whole) => Ok(()),
+            _ if is_one_shard => target.write(db, first, args),
+            _ => self.run_here(args, keys, target),
         }
     }
 
     /// NX and XX have held, or the request would not be in the stream. Valkey 9.1 accepts MSETEX
     /// for slots of other nodes, where no client can read the keys.
-    fn set_each(&self, args: &[&[u8]], positions: &[usize], target: &mut Target) -> Result {
-        let options = positions.last().and_then(|last| args.get(last + 2..)).unwrap_or_default();
+    fn set_each(
+        &mut self,
+        db: usize,
+        args: &[&[u8]],
+        keys: &Keys<'_>,
+        target: &mut Target,
+    ) -> Result {
+        let start = 1 + usize::from(is_one_of(args, &["msetex"]));
+        let rest = args.get(start..).unwrap_or_default();
+        let (pairs, options) = rest.split_at_checked(2 * keys.all.len()).unwrap_or((rest, &[]));
         let expiry: Vec<_> =
             options.iter().copied().filter(|arg| !is_one_of(&[arg], &["nx", "xx"])).collect();
-        for pair in positions.iter().filter_map(|at| args.get(*at..at + 2)) {
-            if self.slots.contains(key_slot(pair[0])) {
-                target.write(self.db, pair[0], &[&[&b"SET"[..]], pair, &expiry].concat())?;
+        pairs
+            .chunks(2)
+            .try_for_each(|pair| self.write(db, &[&[&b"SET"[..]], pair, &expiry].concat(), target))
+    }
+
+    /// A target with several shards has only database 0.
+    fn run_here(&mut self, args: &[&[u8]], keys: &Keys<'_>, target: &mut Target) -> Result {
+        let started = Instant::now();
+        self.load(0, &keys.all, target)?;
+        self.scratch.apply(args)?;
+        let mut written = keys.written.clone();
+        written.sort_unstable();
+        written.dedup();
+        for key in written {
+            target.replace(0, key, self.scratch.store().take(0, key, 0))?;
+        }
+        self.scratch.clear();
+        self.local_time += started.elapsed();
+        Ok(())
+    }
+
+    /// Fetches keys from the target into the scratch engine.
+    fn load(&mut self, db: usize, keys: &[&[u8]], target: &mut Target) -> Result {
+        for (key, entry) in keys.iter().zip(target.fetch(db, keys)?) {
+            if let Some((value, expiry_ms)) = entry {
+                self.scratch.store().insert(db, key, value, expiry_ms, 0);
             }
         }
         Ok(())
     }
 
-    fn run_here(&mut self, args: &[&[u8]], mut keys: Vec<&[u8]>, target: &mut Target) -> Result {
-        if self.db != 0 {
-            return Err(no_database(self.db));
+    /// A command of a module or of a newer server. The copy fails for a key of an unsupported type.
+    fn copy_unknown(&mut self, args: &[&[u8]], primary: &mut Primary) -> Result {
+        let reply = primary.server.try_call(&[&[&b"COMMAND"[..], b"GETKEYS"], args].concat())?;
+        let why = text(&reply);
+        if why.starts_with("NOPERM") || why.starts_with("ERR unknown") {
+            return Reason::UnsupportedData.fail(format!(
+                "the source has run {}, which this cluster does not support; stop the clients \
+                 that use it, or allow the import to run COMMAND GETKEYS",
+                shown(args)
+            ));
         }
-        keys.sort_unstable();
-        keys.dedup();
-        for (key, entry) in keys.iter().zip(target.fetch(0, &keys)?) {
-            if let Some((value, expiry_ms)) = entry {
-                self.scratch.store().insert(0, key, value, expiry_ms, 0);
-            }
+        if std::mem::take(&mut self.is_reliable) {
+            let request = shown(args);
+            tracing::info!("The source has run {request}, so the cutover will compare every key.");
         }
-        self.scratch.apply(args)?;
-        keys.iter().try_for_each(|key| target.replace(0, key, self.scratch.store().take(0, key, 0)))
+        let keys = reply.as_array().unwrap_or_default().iter().filter_map(Value::as_bytes);
+        for key in keys.filter(|key| primary.owns(key)) {
+            self.recopies.add(self.db, key, Part::Whole);
+        }
+        Ok(())
     }
-}
-
-/// Fails for a request that writes to a database which the target lacks.
-fn check_databases(args: &[&[u8]], target: &Target) -> Result {
-    let first = ["swapdb", "move", "copy"].iter().position(|name| is_one_of(args, &[name]));
-    let named = first.and_then(|first| args.get(first + 1..)).unwrap_or_default();
-    let lacked = named
-        .iter()
-        .map(|arg| database(arg))
-        .find(|db| (target.databases()..usize::MAX).contains(db));
-    lacked.map_or(Ok(()), |db| Err(no_database(db)))
 }

@@ -8,7 +8,6 @@ use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
 use crate::error::{Error, Result};
-use crate::meter::now_ms;
 use crate::net::{Connection, text};
 use crate::target::{Entry, decode};
 
@@ -176,15 +175,14 @@ impl Primary {
         keys: &[Vec<u8>],
         mut visit: impl FnMut(&[u8], Option<Entry>, usize) -> Result,
     ) -> Result {
-        self.request_all(
-            db,
-            &["DUMP", if self.is_redis_7 { "PEXPIRETIME" } else { "PTTL" }],
-            keys,
-        )?;
-        let from_ms = if self.is_redis_7 { 0 } else { now_ms() };
+        // A TTL that is read between large payloads would arrive late.
+        let mut times = if self.is_redis_7 { Vec::new() } else { self.expiries(db, keys)? };
+        times.reverse();
+        self.request_all(db, &["DUMP", "PEXPIRETIME"][..=usize::from(self.is_redis_7)], keys)?;
         keys.iter().try_for_each(|key| {
-            let (payload, time) = (self.server.success()?, self.server.success()?.as_integer());
-            let expiry_ms = time.map(|ms| if ms < 0 { ms } else { ms.saturating_add(from_ms) });
+            let payload = self.server.success()?;
+            let expiry_ms =
+                if self.is_redis_7 { self.server.success()?.as_integer() } else { times.pop() };
             visit(
                 key,
                 decode(key, payload.as_bytes(), expiry_ms)?,

@@ -3,6 +3,7 @@
 use holdfast_store::rdb::dump_payload;
 use holdfast_store::store::ExpiryRule;
 use holdfast_wire::log_mark::Position;
+use holdfast_wire::slot::Slot;
 
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
@@ -52,20 +53,48 @@ pub(super) fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `HOLDFAST LOAD-DUMP db key`: the payload and the expiry time or -1, even of an expired key.
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     bootstrap::check(ctx.core)?;
+    let db = database(ctx, args[2])?;
     let store = &mut ctx.core.store;
-    let db = usize::try_from(integer(args[2])?).ok().filter(|db| *db < store.config().databases);
-    let db = db.ok_or(CommandError::new("ERR DB index is out of range"))?;
     store.set_expiry_rule(ExpiryRule::Ignore);
     let expiry_ms = store.expiry_ms(db, args[3], ctx.now_ms).flatten();
     let limits = store.limits();
     ctx.reply.array(2);
     match store.get_quietly(db, args[3], ctx.now_ms) {
-        Some(value) => ctx.reply.bulk(&dump_payload(value, &limits)),
+        Some(value) => ctx.reply.bulk_shared(&dump_payload(value, &limits).into()),
         None => ctx.reply.null(),
     }
     ctx.reply.integer(expiry_ms.unwrap_or(-1));
     ctx.core.choose_expiry_rule();
     DONE
+}
+
+/// `HOLDFAST LOAD-SCAN db cursor slot`: the next cursor and some keys, even expired ones. The slot
+/// -1 stands for all.
+pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    const BUCKETS: usize = 1000;
+    bootstrap::check(ctx.core)?;
+    let (db, mut next) = (database(ctx, args[2])?, integer(args[3])? as u64);
+    let (slot, store, mut keys) = (Slot::new(integer(args[4])? as u64), &ctx.core.store, vec![]);
+    for _ in 0..BUCKETS {
+        next = match slot {
+            Some(slot) => store.scan_slot(db, slot, next, |one| keys.push(one.key.to_vec())),
+            None => store.scan(db, next, 1, |one| keys.push(one.key.to_vec())),
+        };
+        if next == 0 {
+            break;
+        }
+    }
+    ctx.reply.array(2);
+    ctx.reply.integer(next as i64);
+    ctx.reply.array(keys.len());
+    keys.iter().for_each(|key| ctx.reply.bulk(key));
+    DONE
+}
+
+fn database(ctx: &Ctx<'_>, arg: &[u8]) -> Result<usize, CommandError> {
+    let db = usize::try_from(integer(arg)?).ok();
+    db.filter(|db| *db < ctx.core.store.config().databases)
+        .ok_or(CommandError::new("ERR DB index is out of range"))
 }
 
 /// `HOLDFAST LOAD-END`

@@ -113,6 +113,9 @@ fn call_found(
     let call = Call { id, db, command, origin: rules.origin, in_exec: true, woken: false };
     let kept = core.unit.mark();
     let outcome = run(core, call, args, reply);
+    if let Some(observer) = &mut core.scripts.observer {
+        observer(db, args, reply);
+    }
     if !rules.replicates {
         core.unit.forget_since(kept);
     }

@@ -16,6 +16,8 @@ use crate::engine::replication::refusal;
 use crate::engine::{persistence, reconfigure};
 use crate::messages::reply::CommandError;
 
+const INPUT_KEPT_BYTES: usize = 1 << 20;
+
 /// The load in progress.
 pub(crate) struct Load {
     pub(super) client: ClientId,
@@ -55,7 +57,9 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
     let result = stream.run(core, |core, args, _| {
         let mut is_write = false;
         let slot = replay_with(core, client, Origin::Load, args, |command, slot| {
-            is_write = command.is_write() && command.container != "holdfast";
+            // PFCOUNT caches its result in the value.
+            is_write =
+                command.is_write() && command.container != "holdfast" || command.name == "pfcount";
             (is_write || command.name == "select")
                 && slot.is_none_or(|slot| routing.owner_number(slot) == own)
         });
@@ -71,6 +75,10 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
     });
     core.choose_expiry_rule();
     load.input.drain(..at);
+    if at > 0 {
+        // A large key must not leave its buffer behind.
+        load.input.shrink_to(INPUT_KEPT_BYTES);
+    }
     core.migrations.bootstrap = result.is_ok().then_some(load);
     result
 }

@@ -1,0 +1,140 @@
+//! Reads keys from the source again, for writes that the stream does not describe exactly.
+//!
+//! ```text
+//!   exact ──(inexact write)──> due ──(read at the source's offset N)──> ahead ──(stream passes N)──> exact
+//!                               ^────────────(any write before N)─────────┘
+//! ```
+//!
+//! What is read may already include writes that the stream has yet to bring, and applying those
+//! would repeat them. So until the stream has passed that offset, a write that uses the key makes
+//! everything that it writes due. Once the writers stop, one more read makes every key exact.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use holdfast_store::number::IntText;
+
+use crate::error::Result;
+use crate::import::source::Primary;
+use crate::target::Target;
+
+const BATCH_KEYS: usize = 100;
+/// So many due keys are read without waiting for a goal.
+const DUE_KEYS_MAX: usize = 2000;
+/// Reading whole keys blocks the source, so a pause of this many times its duration follows.
+const PAUSE_TIMES: u32 = 9;
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// What is wrong with the target's copy of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Part {
+    /// Only the time of its expiry. Writes are still applied.
+    Expiry,
+    Whole,
+}
+
+type ByKey<T> = BTreeMap<usize, BTreeMap<Vec<u8>, T>>;
+
+#[derive(Default)]
+pub(super) struct Recopies {
+    /// The end of the request that is being applied.
+    offset: u64,
+    due: ByKey<Part>,
+    /// With the source's offset after the read.
+    ahead: ByKey<(Part, u64)>,
+    /// Whether the keys that are due must be read once the stream has reached its goal.
+    is_wanted: bool,
+    /// A cutover is about to compare keys, so none may stay due.
+    is_final: bool,
+    paused_until: Option<Instant>,
+}
+
+impl Recopies {
+    pub(super) fn advance(&mut self, offset: u64) {
+        self.offset = offset;
+    }
+
+    /// `None` if the target has the key as of the current offset.
+    pub(super) fn part(&self, db: usize, key: &[u8]) -> Option<Part> {
+        let due = self.due.get(&db).and_then(|keys| keys.get(key).copied());
+        let ahead = self.ahead.get(&db).and_then(|keys| keys.get(key));
+        due.max(ahead.filter(|(_, until)| self.offset <= *until).map(|(part, _)| *part))
+    }
+
+    pub(super) fn add(&mut self, db: usize, key: &[u8], part: Part) {
+        let part = self.part(db, key).map_or(part, |known| known.max(part));
+        self.due.entry(db).or_default().insert(key.to_vec(), part);
+    }
+
+    /// A write has moved or deleted all keys of `from`. Those that are not exact are due in `to`.
+    pub(super) fn add_all(&mut self, from: usize, to: &[usize]) {
+        let due = self.due.get(&from).into_iter().flat_map(BTreeMap::keys);
+        let ahead = self.ahead.get(&from).into_iter().flat_map(BTreeMap::keys);
+        let parts = due.chain(ahead).filter_map(|key| Some((key.clone(), self.part(from, key)?)));
+        for (key, part) in parts.collect::<Vec<_>>() {
+            to.iter().for_each(|db| self.add(*db, &key, part));
+        }
+    }
+
+    pub(super) fn distrust_ahead(&mut self) {
+        for db in self.ahead.keys().copied().collect::<Vec<_>>() {
+            self.add_all(db, &[db]);
+        }
+    }
+
+    pub(super) fn set_goal(&mut self, is_final: bool) {
+        self.paused_until.take_if(|until| is_final || *until <= Instant::now());
+        (self.is_wanted, self.is_final) = (self.paused_until.is_none(), is_final);
+        for keys in self.ahead.values_mut() {
+            keys.retain(|_, (_, until)| self.offset < *until);
+        }
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_wanted && !self.due.is_empty()
+    }
+
+    pub(super) fn copy(
+        &mut self,
+        is_at_goal: bool,
+        primary: &mut Primary,
+        target: &mut Target,
+    ) -> Result {
+        let is_wanted = is_at_goal && std::mem::replace(&mut self.is_wanted, self.is_final);
+        let count: usize = self.due.values().map(BTreeMap::len).sum();
+        if count == 0 || !is_wanted && count < DUE_KEYS_MAX {
+            return Ok(());
+        }
+        let mut whole_time = Duration::ZERO;
+        // They stay due after an error, because the stream may be resumed.
+        for (db, keys) in &self.due {
+            let with = |wanted: Part| -> Vec<_> {
+                keys.iter().filter(|one| *one.1 == wanted).map(|one| one.0.clone()).collect()
+            };
+            let started = Instant::now();
+            for keys in with(Part::Whole).chunks(BATCH_KEYS) {
+                primary.dump(*db, keys, |key, entry, _| target.replace(*db, key, entry))?;
+            }
+            whole_time += started.elapsed();
+            for keys in with(Part::Expiry).chunks(BATCH_KEYS) {
+                // If the key or its TTL is gone by now, the stream will bring that.
+                for (key, at_ms) in keys.iter().zip(primary.expiries(*db, keys)?) {
+                    if at_ms >= 0 {
+                        target.write(
+                            *db,
+                            key,
+                            &[b"PEXPIREAT", key, &IntText::new(at_ms), b"XX"],
+                        )?;
+                    }
+                }
+            }
+        }
+        self.paused_until = Some(Instant::now() + PAUSE_MAX.min(whole_time * PAUSE_TIMES));
+        let until = primary.info()?.number("master_repl_offset");
+        for (db, keys) in std::mem::take(&mut self.due) {
+            let read = keys.into_iter().map(|(key, part)| (key, (part, until)));
+            self.ahead.entry(db).or_default().extend(read);
+        }
+        Ok(())
+    }
+}

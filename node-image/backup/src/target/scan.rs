@@ -1,0 +1,40 @@
+//! Lists the keys that the target holds.
+
+use holdfast_wire::resp::Value;
+use holdfast_wire::slot::Slot;
+
+use super::Target;
+use crate::error::Result;
+
+impl Target {
+    /// Visits every key of a database, or of one slot in it, at least once. `visit` may delete keys.
+    pub(crate) fn scan(
+        &mut self,
+        db: usize,
+        slot: Option<Slot>,
+        mut visit: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Result,
+    ) -> Result {
+        let owner = slot.map(|slot| self.owners[usize::from(slot.0)]);
+        let slot = slot.map_or(-1, |slot| i32::from(slot.0)).to_string();
+        for index in owner.map_or(0..self.primaries.len(), |owner| owner..owner + 1) {
+            let mut next = Some(0);
+            while let Some(cursor) = next {
+                self.flush()?;
+                let node = &mut self.primaries[index].node;
+                let reply = node.call(&[
+                    "HOLDFAST",
+                    "LOAD-SCAN",
+                    &db.to_string(),
+                    &cursor.to_string(),
+                    &slot,
+                ])?;
+                let Some([Value::Integer(cursor), Value::Array(keys)]) = reply.as_array() else {
+                    return Err(node.error("invalid reply to LOAD-SCAN"));
+                };
+                next = Some(*cursor).filter(|cursor| *cursor != 0);
+                visit(self, keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect())?;
+            }
+        }
+        Ok(())
+    }
+}
