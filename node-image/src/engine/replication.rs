@@ -30,6 +30,7 @@ pub mod link;
 pub mod local_writes;
 pub(crate) mod marks;
 pub(crate) mod members;
+pub(crate) mod observers;
 pub mod receive;
 pub(crate) mod refusal;
 pub mod resume;
@@ -197,6 +198,7 @@ pub fn follow(core: &mut Core, address: PrimaryAddress) {
             core.log.forget_selected_db();
             resume::take_old_id(core);
             end_waits_for_keys(core);
+            observers::on_demotion(core);
         }
     }
     tracing::info!("Connecting to MASTER {}:{}", address.host, address.port);
@@ -262,6 +264,7 @@ pub fn become_primary(core: &mut Core) {
     watch::discard(core, core.primary_client);
     // Replicas learn the new ID when they reconnect, and continue from their offsets.
     feed::close_all(core);
+    core.replication.feed.observers.on_promotion(core.now_ms);
     core.choose_expiry_rule();
     oom_score::follow_role(core);
     core.replication.watched_offset = None;
@@ -341,6 +344,7 @@ pub fn cron(core: &mut Core) {
     marks::on_idle(core);
     link::cron(core);
     feed::cron(core);
+    observers::cron(core);
     durability::cron(core);
     wait::cron(core);
     local_writes::cron(core);

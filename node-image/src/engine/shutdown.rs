@@ -4,7 +4,8 @@
 //!   request ──> switchover (a primary with a replica in sync; 5 s) ──> redirect (clients get
 //!           │   MOVED; 2 s, less without clients) ───────────────────────────┐
 //!           └─> wait for replicas (outside cluster mode; `shutdown-timeout`) ┴─> flush (log,
-//!               data files and nodes.conf reach the disk) ──> exit code 0
+//!               data files and nodes.conf reach the disk) ──> wait for the backup agent (2 s)
+//!               ──> exit code 0
 //! ```
 //!
 //! A replica, a node without slots and a primary without a suitable replica go straight to the
@@ -23,6 +24,7 @@ use crate::config::Name;
 use crate::disk::ToDisk;
 use crate::engine::clients::ClientKind;
 use crate::engine::core::Core;
+use crate::engine::replication::{marks, observers};
 use crate::engine::{migration, persistence, replication};
 use crate::messages::bus::ToBus;
 use crate::messages::reply::{AnswerToken, CommandError};
@@ -56,7 +58,7 @@ pub enum Snapshot {
 pub struct ShutdownOptions {
     /// Whether to save a snapshot.
     pub snapshot: Snapshot,
-    /// Do not wait for replicas, and skip the switchover.
+    /// Do not wait for replicas or the backup agent, and skip the switchover.
     pub now: bool,
     /// Exit even if the snapshot fails.
     pub force: bool,
@@ -114,6 +116,11 @@ enum Phase {
         until_ms: i64,
         answer: Receiver<Result<(), String>>,
     },
+    /// The disk is done; the backup agent has yet to acknowledge the end of the stream.
+    AwaitingObservers {
+        until_ms: i64,
+        exit_code: u8,
+    },
 }
 
 /// The progress of a shutdown.
@@ -144,7 +151,8 @@ impl Shutdown {
 
     /// True once the data files get no more writes, so anything accepted now would be lost.
     pub fn has_closed(&self) -> bool {
-        matches!(self.phase, Phase::Draining { .. } | Phase::Flushing { .. })
+        use Phase::{AwaitingObservers, Draining, Flushing};
+        matches!(self.phase, Draining { .. } | Flushing { .. } | AwaitingObservers { .. })
     }
 
     /// Returns the number of clients waiting in SHUTDOWN.
@@ -309,6 +317,10 @@ pub(crate) fn give_way(core: &mut Core) {
 /// At the end of a turn: advances the shutdown to its next phase when that is due.
 pub fn on_turn(core: &mut Core) {
     obey(core);
+    if core.shutdown.has_closed() {
+        // An election that was under way can still promote this node.
+        marks::append_final(core);
+    }
     match &core.shutdown.phase {
         Phase::Serving => {}
         Phase::AwaitingReplicas { until_ms, offset } => {
@@ -339,17 +351,18 @@ pub fn on_turn(core: &mut Core) {
             core.shutdown.phase = Phase::Draining { turns: turns - 1 };
         }
         Phase::Flushing { until_ms, answer } => match answer.try_recv() {
-            Ok(Ok(())) => end(core, 0),
+            Ok(Ok(())) => await_observers(core, 0),
             Ok(Err(error)) => {
                 tracing::error!("Failed to write all data before exiting: {error}");
-                end(core, 1);
+                await_observers(core, 1);
             }
             Err(TryRecvError::Empty) if core.now_ms < *until_ms => {}
             Err(_) => {
                 tracing::error!("Timed out waiting for the disk before exiting.");
-                end(core, 1);
+                await_observers(core, 1);
             }
         },
+        Phase::AwaitingObservers { until_ms, exit_code } => end(core, *until_ms, *exit_code),
     }
 }
 
@@ -371,6 +384,8 @@ fn flush(core: &mut Core) {
         core.shutdown.phase = Phase::AwaitingBase;
         return;
     }
+    // Before the snapshot, so that a restart from it continues the stream after the mark.
+    marks::append_final(core);
     if wants_snapshot(core, how)
         && let Err(error) = persistence::save::save_now(core)
     {
@@ -428,7 +443,20 @@ fn stop_disk(core: &mut Core) {
     core.shutdown.phase = Phase::Flushing { until_ms: core.now_ms + FLUSH_MS, answer };
 }
 
-fn end(core: &mut Core, code: u8) {
+fn await_observers(core: &mut Core, exit_code: u8) {
+    let until_ms = core.now_ms + if core.shutdown.how.now { 0 } else { observers::WAIT_MS };
+    core.shutdown.phase = Phase::AwaitingObservers { until_ms, exit_code };
+    end(core, until_ms, exit_code);
+}
+
+/// Exits once the backup agent has the whole stream, or at `until_ms`.
+fn end(core: &mut Core, until_ms: i64, code: u8) {
+    if observers::lack_the_end(core) {
+        if core.now_ms < until_ms {
+            return;
+        }
+        tracing::warn!("The backup agent has not acknowledged the end of the replication stream.");
+    }
     tracing::info!("Holdfast is now ready to exit, bye bye...");
     core.exit_code = Some(code);
 }

@@ -11,6 +11,7 @@ mod client_state;
 mod durable_mode;
 mod external;
 mod failover;
+mod final_marks;
 mod flushes;
 mod foreign_replicas;
 mod formation;

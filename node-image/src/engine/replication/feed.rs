@@ -13,6 +13,7 @@ use holdfast_wire::id::NodeId;
 
 use super::features;
 use super::from_file::{self, FromFile};
+use super::observers::{self, Observers};
 use super::resume::stream_end;
 use super::sync::{
     Group, begin_waiting, catch_up, forget_groups, gather, give_up_observers, give_up_slow,
@@ -76,8 +77,10 @@ pub struct Replica {
     pub holds_fields: bool,
     /// It understands the commands and formats of Redis 8.8.
     pub(crate) knows_redis_8: bool,
-    /// It is a backup agent. Nothing counts it as a replica, and nothing waits for it.
+    /// It is a backup agent. Nothing counts it as a replica, and no write waits for it.
     pub(crate) is_observer: bool,
+    /// For an observer whose stream has ended at `given`: when it is disconnected at the latest.
+    pub(super) closes_at_ms: Option<i64>,
     /// The loaded scripts have been queued for it.
     pub(crate) gets_scripts: bool,
     /// Offset up to which the stream was queued for it.
@@ -105,6 +108,7 @@ pub struct Feed {
     pub(super) groups: Vec<Group>,
     pub(super) from_file: Vec<FromFile>,
     pub(super) file_runs: u64,
+    pub(super) observers: Observers,
     /// The log's final offset, once the node is shutting down.
     pub(super) closed_at: Option<u64>,
     /// For each [`features::Feature`].
@@ -149,6 +153,7 @@ impl Feed {
                 holds_fields: false,
                 knows_redis_8: false,
                 is_observer: false,
+                closes_at_ms: None,
                 gets_scripts: false,
                 given: 0,
                 acked: 0,
@@ -275,11 +280,13 @@ fn can_continue(core: &Core, id: &[u8], offset: u64) -> bool {
 pub fn on_ack(core: &mut Core, client: ClientId, offset: u64, synced: Option<u64>) {
     let now_ms = core.now_ms;
     let feed = &mut core.replication.feed;
-    let Some(replica) = feed.get_mut(client) else { return };
+    let Some(replica) = feed.replicas.iter_mut().find(|r| r.client == client) else { return };
     replica.acked = replica.acked.max(offset);
     replica.acked_ms = now_ms;
     replica.synced = replica.synced.max(synced.unwrap_or(0));
-    if let Stage::Loading(run) = replica.stage
+    if observers::reads_stream(replica) {
+        feed.observers.on_ack(offset);
+    } else if let Stage::Loading(run) = replica.stage
         && !replica.is_observer
     {
         // Its output buffer is in use during this request. The rest follows at the end of the turn.
@@ -324,8 +331,8 @@ pub(super) fn push(core: &mut Core, client: ClientId, bytes: Vec<u8>) {
 
 /// Ends the connections of all replicas.
 pub fn close_all(core: &mut Core) {
-    let all: Vec<ClientId> = core.replication.feed.with_observers().map(|r| r.client).collect();
-    for client in all {
+    let all = core.replication.feed.with_observers().filter(|r| r.closes_at_ms.is_none());
+    for client in all.map(|r| r.client).collect::<Vec<_>>() {
         core.close(client);
     }
 }
@@ -358,6 +365,9 @@ pub(crate) fn close_costliest(core: &mut Core) -> bool {
 pub fn on_client_closed(core: &mut Core, client: ClientId) {
     let feed = &mut core.replication.feed;
     let before = feed.replicas.len();
+    if feed.get_mut(client).is_some_and(|replica| observers::reads_stream(replica)) {
+        feed.observers.expect(core.now_ms);
+    }
     feed.replicas.retain(|replica| replica.client != client);
     feed.from_file.retain(|fed| !fed.is_for(client));
     if feed.replicas.len() != before {
@@ -396,6 +406,7 @@ fn stream(core: &mut Core) {
         .feed
         .with_observers()
         .filter(|replica| replica.stage == Stage::Online && replica.given < end)
+        .filter(|replica| replica.closes_at_ms.is_none())
         .filter(has_room)
         .map(|replica| (replica.client, replica.given))
         .collect();

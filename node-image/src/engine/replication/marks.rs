@@ -3,6 +3,10 @@
 //! A mark precedes the first write of each second, and the first write after the shard's slots have
 //! changed. An idle primary writes them too, so that its silence means a failure. A mark is an
 //! option after `REPLCONF GETACK`, where Redis, Valkey and older nodes ignore it.
+//!
+//! A primary that shuts down ends its stream with a final mark, without which its last writes would
+//! belong to no second that can be restored. If anything is written after all, here or on a
+//! promoted replica, an ordinary mark comes first.
 
 use holdfast_wire::log_mark::{LogMark, NAME};
 use holdfast_wire::resp::request::encode;
@@ -21,12 +25,20 @@ pub(crate) struct Marks {
     /// The mark that applies at the end of the log.
     last: Option<LogMark>,
     due_ms: i64,
+    /// The offset after this node's final mark, while no other mark follows it.
+    final_end: Option<u64>,
 }
 
 impl Marks {
     /// Records a mark from the primary.
     pub(crate) fn receive(&mut self, json: &[u8]) {
-        self.last = serde_json::from_slice(json).ok();
+        let last = serde_json::from_slice(json).ok();
+        *self =
+            Self { last: last.map(|last| LogMark { is_final: false, ..last }), ..Self::default() };
+    }
+
+    pub(super) fn final_end(&self) -> Option<u64> {
+        self.final_end
     }
 
     /// The log continues at a point before which marks may be missing.
@@ -65,7 +77,7 @@ pub(crate) fn before_effects(core: &mut Core) {
     // The lower bound is for a clock that was set back.
     let due_ms = core.replication.marks.due_ms;
     if !(due_ms - 1000..due_ms).contains(&core.now_ms) {
-        append(core);
+        append(core, false);
     }
 }
 
@@ -85,27 +97,45 @@ pub(crate) fn on_routing(core: &mut Core) {
     }
 }
 
+/// Ends the stream of a primary that is shutting down, unless it has ended already. The cluster may
+/// be down by now, because the other shards are shutting down too.
+pub(crate) fn append_final(core: &mut Core) {
+    let has_data =
+        !core.routing.lame && !core.persistence.mark.is_bereft() && !core.memory.has_discarded;
+    let is_open =
+        core.replication.marks.final_end.is_none() && core.replication.feed.closed_at.is_none();
+    if has_data && is_open {
+        append(core, true);
+    }
+}
+
 #[cold]
-fn append(core: &mut Core) {
+fn append(core: &mut Core, is_final: bool) {
     let now_ms = core.now_ms;
     let is_on = core.config.yes(Name::HoldfastLogMarks) && core.is_cluster();
     if is_on && !is_primary(core) {
         return;
     }
     core.replication.marks.due_ms = now_ms - now_ms.rem_euclid(1000) + 1000;
+    core.replication.marks.final_end = None;
     let previous_ms = core.replication.marks.last.take().map_or(0, |last| last.time_ms);
     if !is_on {
         return;
     }
     let is_behind = (now_ms..now_ms + SKEW_MS_MAX).contains(&previous_ms);
-    core.replication.marks.last = Some(LogMark {
+    let mark = LogMark {
         time_ms: if is_behind { previous_ms + 1 } else { now_ms },
         previous_ms,
         epoch: core.shared.bus.state().config_epoch,
         slots: whole_slots(core),
-        is_final: false,
-    });
-    if let Some((name, mark)) = core.replication.marks.header() {
-        super::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", name, &mark]));
+        is_final,
+    };
+    if let Ok(json) = serde_json::to_string(&mark) {
+        super::append_filler(core, &encode(&["REPLCONF", "GETACK", "*", NAME, &json]));
+    }
+    let marks = &mut core.replication.marks;
+    marks.last = Some(LogMark { is_final: false, ..mark });
+    if is_final {
+        (marks.due_ms, marks.final_end) = (0, Some(core.log.end()));
     }
 }
