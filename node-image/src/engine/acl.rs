@@ -19,6 +19,7 @@ mod databases;
 mod denial;
 #[deny(clippy::indexing_slicing)]
 mod file;
+mod internal;
 mod log;
 pub mod mounted;
 mod password_list;
@@ -34,6 +35,7 @@ use crate::config::{Config, Name, secrets};
 use crate::engine::clients::{ClientId, description};
 use crate::engine::core::Core;
 use crate::engine::dispatch::spec::Command;
+use crate::messages::reply::CommandError;
 
 pub(crate) use denial::{explain, refusal_for};
 pub use denial::{refusal, refusal_at_exec, refusal_in_script};
@@ -225,6 +227,23 @@ pub fn check(
         log_refusal(core, id, reason, context, object, username);
     }
     checked
+}
+
+/// Fails unless the client may run a command that an internal command carries.
+pub(crate) fn check_carried(
+    core: &mut Core,
+    id: ClientId,
+    command: &Command,
+    args: &[&[u8]],
+) -> Result<(), CommandError> {
+    check(core, id, command, args, "toplevel")
+        .map_err(|denied| refusal_for(core, id, denied, command, "NOPERM"))
+}
+
+/// Fails unless the client may run the command `name`, whose work an internal command does.
+pub(crate) fn check_implied(core: &mut Core, id: ClientId, name: &str) -> Result<(), CommandError> {
+    let command = core.commands.find_full_name(name);
+    command.map_or(Ok(()), |command| check_carried(core, id, command, &[]))
 }
 
 /// Adds a refusal to ACL LOG.

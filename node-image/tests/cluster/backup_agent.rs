@@ -2,7 +2,8 @@
 
 use holdfast_testkit::field;
 
-use crate::nodes::Cluster;
+use crate::client::Connection;
+use crate::nodes::{Cluster, Server};
 
 #[test]
 fn observers_that_read_nothing_neither_delay_writers_nor_fill_the_node() {
@@ -53,4 +54,62 @@ fn a_closed_node_keeps_expired_keys_and_obeys_only_the_newest_loader() {
     assert_eq!(node.ask("HOLDFAST LOAD-END"), "OK");
     assert!(new.call(&load("DEL k\r\n")).unwrap().contains("serves clients"));
     assert_eq!(node.ask("GET k"), "v");
+}
+
+fn log_in(node: &Server, rules: &str) -> Connection {
+    assert_eq!(node.ask(&format!("ACL SETUSER app reset on nopass {rules}")), "OK");
+    let mut client = node.open();
+    assert_eq!(client.text("AUTH app any"), "OK");
+    client
+}
+
+#[test]
+fn a_load_gives_a_user_no_more_than_its_rules_allow() {
+    let cluster = Cluster::create(1, 0, &[]);
+    let (node, load) = (&cluster.nodes[0], |bytes| ["HOLDFAST", "LOAD", bytes]);
+    assert_eq!(node.ask("CONFIG SET holdfast-bootstrap yes"), "OK");
+    let mut agent = node.open();
+    assert_eq!(agent.text("HOLDFAST LOAD-BEGIN"), "OK");
+    assert_eq!(agent.call(&load("SET k v\r\n")).unwrap(), "OK");
+    for (rules, requests) in [
+        ("~app:* +@all", &["LOAD-BEGIN", "LOAD x", "LOAD-DUMP 0 k", "LOAD-END"][..]),
+        ("~* +@read +@write +@slow", &["LOAD-BEGIN", "LOAD x", "LOAD-DUMP 0 k", "LOAD-END"]),
+        ("~* +@all -flushall -dump", &["LOAD-BEGIN", "LOAD-DUMP 0 k"]),
+        ("~* +@all -function", &["LOAD-BEGIN"]),
+    ] {
+        let mut user = log_in(node, rules);
+        for request in requests {
+            let reply = user.text(&format!("HOLDFAST {request}"));
+            assert!(reply.starts_with("-NOPERM"), "{rules}: {request}: {reply}");
+        }
+    }
+    assert_eq!(agent.call(&load("RENAME k l\r\n")).unwrap(), "OK", "the load is undisturbed");
+
+    let mut user = log_in(node, "~* +@all -del");
+    for (request, reply) in
+        [("SET k v\r\n", "OK"), ("DEL k\r\n", "-NOPERM"), ("DEBUG POPULATE 1\r\n", "-ERR the")]
+    {
+        assert_eq!(user.text("HOLDFAST LOAD-BEGIN"), "OK");
+        assert!(user.call(&load(request)).unwrap().starts_with(reply), "{request}");
+    }
+}
+
+#[test]
+fn a_slot_import_gives_a_user_no_more_than_its_rules_allow() {
+    let cluster = Cluster::create(2, 0, &[]);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    // The key `b` is in this slot.
+    let take_in = format!("HOLDFAST TAKEIN {} 3300 3300", source.id());
+    assert!(log_in(target, "~app:* +@all").text(&take_in).starts_with("-NOPERM"));
+    let mut user = log_in(target, "~* +@all -del");
+    assert_eq!(user.text(&take_in), "OK");
+    for (request, reply) in [
+        ("SET b v\r\n", "OK"),
+        ("DEL b\r\n", "-NOPERM"),
+        ("SPUBLISH b message\r\n", "-NOPERM"),
+        ("EVAL \"redis.call('del','b')\" 1 b\r\n", "-ERR the command is not allowed"),
+    ] {
+        let got = user.call(&["HOLDFAST", "FEED", request]).unwrap().replace("GENTLY", "OK");
+        assert!(got.starts_with(reply), "{request}: {got}");
+    }
 }

@@ -8,6 +8,7 @@ use holdfast_wire::slot::Slot;
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
+use crate::engine::acl;
 use crate::engine::keyspace::access::{CommandResult, DONE};
 use crate::engine::migration::bootstrap;
 use crate::engine::replication::marks;
@@ -38,6 +39,9 @@ pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
 
 /// `HOLDFAST LOAD-BEGIN`
 pub(super) fn begin(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
+    // A refusal must not end the load that is in progress.
+    acl::check_implied(ctx.core, ctx.client, "flushall")?;
+    acl::check_implied(ctx.core, ctx.client, "function|flush")?;
     bootstrap::begin(ctx.core, ctx.client)?;
     ctx.reply.ok();
     DONE
@@ -52,6 +56,7 @@ pub(super) fn load(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `HOLDFAST LOAD-DUMP db key`: the payload and the expiry time or -1, even of an expired key.
 pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
+    acl::check_implied(ctx.core, ctx.client, "dump")?;
     bootstrap::check(ctx.core)?;
     let db = database(ctx, args[2])?;
     let store = &mut ctx.core.store;

@@ -87,6 +87,11 @@ impl CommandSet {
             })
     }
 
+    /// True if a rule allows this top-level command by its name.
+    pub(super) fn names(&self, command: &Command) -> bool {
+        self.rules.iter().any(|rule| rule.strip_prefix('+') == Some(command.name))
+    }
+
     /// The rules as ACL LIST shows them.
     pub fn shown(&self) -> String {
         self.rules.join(" ")
@@ -136,7 +141,9 @@ impl CommandSet {
             return Err(RuleError::UnknownCommand);
         }
         for command in table.in_category(category) {
-            self.set_with_subcommands(command, allow);
+            if !allow || super::internal::is_granted_by(category, command) {
+                self.set_with_subcommands(command, allow);
+            }
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use holdfast_store::glob;
 
 use super::commands::CommandSet;
 use super::databases::Databases;
+use super::internal::{Reach, reach};
 use super::rule::RuleError;
 use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::keys;
@@ -160,7 +161,8 @@ impl Selector {
 
     /// Whether a request may run, apart from its databases.
     pub fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denied> {
-        if !self.commands.allows(command, args) {
+        if !self.commands.allows(command, args) || command.keys.is_empty() && !self.covers(command)
+        {
             return Err(Denied::Command);
         }
         if !self.all_keys {
@@ -184,6 +186,24 @@ impl Selector {
             }
         }
         Ok(())
+    }
+
+    /// Whether its keys and databases include those that a command reaches without naming them.
+    fn covers(&self, command: &Command) -> bool {
+        let has_all = |writes: bool| {
+            let is_all =
+                |one: &KeyPattern| one.pattern == b"*" && one.reads && (one.writes || !writes);
+            self.databases.is_none() && (self.all_keys || self.keys.iter().any(is_all))
+        };
+        match reach(command) {
+            Reach::NamedKeys => true,
+            Reach::WritesAll => has_all(true),
+            // In Redis, the user of a replica needs no key patterns.
+            Reach::ReadsAll => {
+                let is_limited = !self.keys.is_empty() || self.databases.is_some();
+                !is_limited || has_all(false) || self.commands.names(command)
+            }
+        }
     }
 
     fn allows_key(&self, key: &[u8], usage: KeyUse) -> bool {

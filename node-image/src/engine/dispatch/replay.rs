@@ -1,17 +1,18 @@
 //! Dispatches the requests of the replication stream, the append-only file and slot imports.
 //!
-//! They skip admission, and nobody reads their replies. So a failure is returned to the caller.
+//! They skip admission, except that an import is subject to its connection's ACL. Nobody reads
+//! their replies, so a failure is returned to the caller.
 
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{Slot, SlotSet};
 
 use super::context::Origin;
-use super::spec::Command;
+use super::spec::{Command, Group};
 use super::{Call, checks, queue, run};
 use crate::config::Name;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
-use crate::engine::shutdown;
+use crate::engine::{acl, shutdown};
 use crate::messages::reply::CommandError;
 
 /// Runs a request of the primary's stream, and returns the slot of its keys. After an error, the
@@ -100,6 +101,21 @@ pub(crate) fn replay_imported(
     })
 }
 
+/// Checks a request inside HOLDFAST LOAD or FEED. No stream has the commands that are refused here,
+/// and they would act beyond their keys without the checks that a client's request gets.
+fn check_carried(
+    core: &mut Core,
+    id: ClientId,
+    command: &Command,
+    args: &[&[u8]],
+) -> Result<(), CommandError> {
+    let runs_script = command.group == Group::Scripting && command.container.is_empty();
+    if runs_script || command.container == "debug" || command.name == "migrate" {
+        return Err(CommandError::new("ERR the command is not allowed in an import"));
+    }
+    acl::check_carried(core, id, command, args)
+}
+
 /// Runs a request if `admits` accepts its command and the slot of its first key.
 pub(crate) fn replay_with(
     core: &mut Core,
@@ -125,6 +141,9 @@ pub(crate) fn replay_with(
         return Err(CommandError::new(
             "ERR the command does not belong to the slots being imported",
         ));
+    }
+    if origin == Origin::Load && id != core.loader_client {
+        check_carried(core, id, command, args)?;
     }
     let in_multi = core.clients.get(id).is_some_and(|client| client.multi.is_some());
     if in_multi && !checks::ends_queueing(command) {
