@@ -51,10 +51,10 @@ pub(crate) struct Error {
 impl Error {
     pub(crate) fn of_rdb(origin: &str, error: &RdbError) -> Self {
         match error.problem {
-            Problem::Type { .. } | Problem::Content(_) | Problem::Version(_) => {
-                Reason::UnsupportedData
-                    .error(format!("{origin}: {error}; remove that data at the source"))
-            }
+            Problem::Type { .. } | Problem::Content(_) => Reason::UnsupportedData
+                .error(format!("{origin}: {error}; remove that data at the source")),
+            Problem::Version(_) => Reason::UnsupportedData
+                .error(format!("{origin}: {error}; export the data with Redis or Valkey")),
             _ => Reason::CorruptObject.error(format!("{origin}: {error}")),
         }
     }

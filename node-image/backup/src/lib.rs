@@ -33,6 +33,7 @@ pub use cli::main_with_args;
 #[doc(hidden)]
 pub fn parse_anything(bytes: &[u8]) {
     let _ = format::unpack("name", bytes);
+    let _ = restore::read_file("name", &mut &*bytes, &mut |_| Ok(()));
     let _ = format::from_document::<format::Manifest>("name", bytes);
     let _ = serde_json::from_slice::<archive::Catalog>(bytes).map(|catalog| catalog.windows());
     let _ = net::topology::parse(&String::from_utf8_lossy(bytes), "host");

@@ -7,10 +7,10 @@ mod files;
 mod replay;
 mod select;
 
-pub(crate) use files::read_files;
+pub(crate) use files::{read_file, read_files};
 pub(crate) use select::{Selection, find_cluster, select};
 
-use holdfast_store::rdb::{Item, Reader};
+use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::value::Value;
 use holdfast_wire::slot::{SlotSet, key_slot};
 
@@ -40,7 +40,12 @@ impl Rdb {
             while let Some(item) =
                 self.reader.next_item().map_err(|e| Error::of_rdb(&self.origin, &e))?
             {
-                visit(item)?;
+                match item {
+                    Item::Aux { key, value } if key == AUX_SKIPPED => {
+                        tracing::warn!("{}: {}.", self.origin, String::from_utf8_lossy(&value));
+                    }
+                    item => visit(item)?,
+                }
             }
         }
         Ok(())

@@ -44,7 +44,7 @@ pub static FOREIGN: &[Foreign] = &[
         "dual-channel-replication-enabled repl-rdb-channel replica-full-sync-buffer-limit",
         "a full synchronization uses one connection, and buffers writes on the primary's disk",
     ),
-    ignored("rdb-version-check", "an unknown RDB version is always refused"),
+    ignored("rdb-version-check", "a newer RDB version loads if all its records are known"),
     ignored(
         "aof-load-corrupt-tail-max-size",
         "a corrupt AOF is always refused; repair it with `holdfast-node check-aof`",

@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_store::aof::batch::START;
 use holdfast_store::aof::{Manifest, Step, read_command};
-use holdfast_store::rdb::{Item, Reader};
+use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::{Limits, Usage, Value};
 
 use super::aof_files::AofNames;
@@ -282,6 +282,9 @@ impl Open {
             match item {
                 Some(Item::Entry { db, key, value, expires_at_ms, usage }) => {
                     return Ok(Some(Loaded::Entry { db, key, value, expires_at_ms, usage }));
+                }
+                Some(Item::Aux { key, value }) if key == AUX_SKIPPED => {
+                    tracing::warn!("{}: {}.", self.path.display(), String::from_utf8_lossy(&value));
                 }
                 Some(Item::Aux { key, value }) => {
                     chain.on_aux(&key, &value);

@@ -158,7 +158,7 @@ fn head_of_string(length: usize) -> ([u8; 9], usize) {
     }
 }
 
-/// The size of an entry's trailing length. The thresholds match Redis', which are one below full.
+/// The size of an entry's trailing length. Redis 7's thresholds are one below full.
 fn back_length_bytes(length: usize) -> usize {
     match length {
         0..=127 => 1,
@@ -167,6 +167,12 @@ fn back_length_bytes(length: usize) -> usize {
         2_097_151..268_435_455 => 4,
         _ => 5,
     }
+}
+
+/// True for an entry whose trailing length Redis 8.8 and Valkey 9.1 write without the leading zero
+/// that earlier versions have. They misread the earlier form.
+pub(crate) fn is_disputed(length: usize) -> bool {
+    matches!(length, 16_383 | 2_097_151 | 268_435_455)
 }
 
 fn push_back_length(out: &mut Vec<u8>, length: usize) {
@@ -215,7 +221,8 @@ impl<'a> Elements<'a> {
             };
         }
         let (element, length) = decode(self.rest).ok_or(CUT)?;
-        let back_bytes = back_length_bytes(length);
+        let is_compact = is_disputed(length) && self.rest.get(length) != Some(&0);
+        let back_bytes = back_length_bytes(length) - usize::from(is_compact);
         let back = self.rest.get(length..length + back_bytes).ok_or(CUT)?;
         let told = back.iter().fold(0usize, |sum, byte| sum << 7 | (byte & 0x7f) as usize);
         if told != length {
@@ -333,6 +340,18 @@ mod tests {
         for length in [63, 64, 125, 126, 127, 4095, 4096, 16377, 16378, 16379, 2_097_146] {
             let element = vec![b'x'; length];
             assert_eq!(unpack(&pack(&[&element, &element])), Ok(vec![element.clone(), element]));
+        }
+    }
+
+    #[test]
+    fn a_back_length_at_a_threshold_is_read_in_its_compact_form_too() {
+        for length in [16_383, 2_097_151] {
+            let element = vec![b'x'; length - 5];
+            let mut bytes = pack(&[&element[..], b"next"].map(<[u8]>::to_vec));
+            assert_eq!(bytes.remove(HEADER_BYTES + length), 0);
+            let total = (bytes.len() as u32).to_le_bytes();
+            bytes[..4].copy_from_slice(&total);
+            assert_eq!(unpack(&bytes), Ok(vec![element, b"next".to_vec()]));
         }
     }
 

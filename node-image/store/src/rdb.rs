@@ -9,20 +9,23 @@
 //! Neither holds a whole snapshot in memory or a large value twice, and neither allocates based on
 //! a declared length.
 //!
-//! We read Redis' versions 1 to 14 and Valkey's 80, and write the oldest that can hold the data
-//! (`format.rs`). A value that the store cannot hold is an error that names the key and the type;
-//! nothing is dropped silently.
+//! We read every version of Redis and Valkey as far as its records are known (`version.rs`), and
+//! write the oldest that can hold the data (`format.rs`). A value that the store cannot hold is an
+//! error that names the key and the type; nothing is dropped silently.
 
 mod chunks;
 mod cursor;
 mod elements;
 mod format;
 mod legacy;
+mod modules;
 mod payload;
 mod producers;
 mod reader;
 mod scores;
 mod stream;
+mod templates;
+mod version;
 mod writer;
 
 use thiserror::Error;
@@ -36,10 +39,12 @@ pub use writer::{PIECE_BYTES, Rest, Writer, WriterOptions};
 
 /// The version that we write unless the data needs a newer one.
 pub const VERSION_WRITTEN: u16 = 10;
-/// The newest version of Redis' dialect that we read.
+/// The newest version of Redis' dialect in which an unknown record can only be damage.
 pub const VERSION_READ_MAX: u16 = 14;
 /// The version of Valkey's own variant, identified by the magic `VALKEY`.
 pub const VERSION_VALKEY: u16 = 80;
+/// The key of an [`Item::Aux`] whose value tells the user what the reader has skipped.
+pub const AUX_SKIPPED: &[u8] = b"holdfast-skipped";
 
 pub(crate) mod kind {
     //! Value types that we read or write.
@@ -70,12 +75,25 @@ pub(crate) mod kind {
     pub(crate) const HASH_LISTPACK_EX: u8 = 25;
     pub(crate) const STREAM_4: u8 = 26;
     pub(crate) const STREAM_5: u8 = 27;
+    /// Redis' dialect; see `templates.rs`.
+    pub(crate) const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    pub(crate) const HASH_TEMPLATE_LISTPACK_REF: u8 = 30;
+    pub(crate) const HASH_TEMPLATE_ARRAY: u8 = 31;
+    pub(crate) const HASH_TEMPLATE_ARRAY_REF: u8 = 32;
     pub(crate) const MODULE: u8 = 7;
 }
 
 pub(crate) mod opcode {
     //! Bytes that stand where a type could.
-    /// In Redis' dialect, a module's metadata of the next key.
+    /// Types are numbered upwards and opcodes downwards. From here on, no key follows the byte.
+    pub(crate) const FIRST: u8 = 192;
+    /// Redis' dialect: the next key must not be evicted.
+    pub(crate) const NO_EVICT: u8 = 241;
+    /// Redis' dialect.
+    pub(crate) const HASH_TEMPLATE: u8 = 242;
+    /// Redis' dialect: a module's metadata of the next key.
+    pub(crate) const KEY_METADATA: u8 = 243;
+    /// Valkey's dialect.
     pub(crate) const SLOT_IMPORT: u8 = 243;
     pub(crate) const SLOT_SIZES: u8 = 244;
     pub(crate) const FUNCTION: u8 = 245;
@@ -144,31 +162,6 @@ pub struct RdbError {
 
 fn at_key(key: Option<&[u8]>) -> String {
     key.map(|key| format!(", key '{}'", key.escape_ascii())).unwrap_or_default()
-}
-
-pub(crate) fn unknown_type(code: u8) -> Problem {
-    let name = match code {
-        6 | 7 => "module value",
-        22 | 23 => "hash with field expiry, from a release candidate of Redis 7.4",
-        28 => "array",
-        _ => return Problem::Damaged("unknown value type"),
-    };
-    Problem::Type { name, code }
-}
-
-/// Names a module's type by its id: nine characters of six bits, and a version of ten bits.
-pub(crate) fn module_type(id: u64) -> Problem {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let letter =
-        |at: usize| ALPHABET.get((id >> (58 - 6 * at)) as usize & 63).copied().unwrap_or(0);
-    let name = match &std::array::from_fn(letter) {
-        b"vectorset" => "vector set",
-        b"ReJSON-RL" => "JSON",
-        b"TSDB-TYPE" => "time series",
-        b"MBbloom--" | b"bloomfltr" => "Bloom filter",
-        _ => return unknown_type(kind::MODULE),
-    };
-    Problem::Type { name, code: kind::MODULE }
 }
 
 #[cfg(test)]

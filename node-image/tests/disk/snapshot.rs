@@ -277,3 +277,17 @@ fn a_snapshot_tells_how_far_it_is_and_is_given_up_when_a_client_says_so() {
         (!names.any(|name| name.to_string_lossy().contains("dump"))).then_some(())
     });
 }
+
+#[test]
+fn a_newer_snapshot_with_search_indexes_loads_with_a_warning() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = Server::ours(root.path(), &[]);
+    server.kill();
+    let indexes = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x02\x02\x01\x05\x03idx\x00";
+    let hash = b"\xf2\x00\x01\x01f\xfe\x00\x20\x01k\x00\x01v";
+    let file = [&b"REDIS0015"[..], indexes, hash, b"\xff", &[0; 8]].concat();
+    std::fs::write(server.dir.join("dump.rdb"), file).unwrap();
+    server.restart();
+    until("it has loaded", || (server.ask("HGETALL k") == "[f, v]").then_some(()));
+    assert!(server.log().contains("skipped the search indexes"), "{}", server.log());
+}

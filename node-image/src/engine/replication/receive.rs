@@ -11,7 +11,7 @@ pub(crate) mod memory_limit;
 
 use std::sync::Arc;
 
-use holdfast_store::rdb::{Item, Reader};
+use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::{ExpiryRule, Store};
 use holdfast_wire::state::{ClientMode, STANDALONE_DATABASES_MAX};
 
@@ -190,6 +190,9 @@ impl Receive {
             Item::Aux { key, value } if key == b"repl-stream-db" => {
                 let db = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
                 self.db = db.unwrap_or(0);
+            }
+            Item::Aux { key, value } if key == AUX_SKIPPED => {
+                tracing::warn!("The primary's snapshot: {}.", String::from_utf8_lossy(&value));
             }
             Item::Library(source) => self.libraries.push(source),
             Item::Aux { .. } | Item::Sizes { .. } | Item::Empty { .. } | Item::End => {}

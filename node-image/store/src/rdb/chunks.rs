@@ -13,7 +13,7 @@ use super::format::REDIS_FIELD_EXPIRY_MS_MAX;
 use super::{NODE_PACKED, NODE_PLAIN, WriterOptions, kind, stream};
 use crate::hash::Hash;
 use crate::list::List;
-use crate::listpack::Builder;
+use crate::listpack::{Builder, is_disputed};
 use crate::set::Set;
 use crate::sorted_set::SortedSet;
 use crate::string::Text;
@@ -134,11 +134,16 @@ fn of_list(list: &List, plain_from_bytes: usize) -> impl Iterator<Item = Chunk<'
     once(Chunk::Length(count as u64)).chain(nodes)
 }
 
+/// True if a list element is written outside a listpack. 5 bytes is the header of a long entry.
+fn is_plain(element: &[u8], plain_from_bytes: usize) -> bool {
+    element.len() >= plain_from_bytes || is_disputed(element.len() + 5)
+}
+
 /// The number of RDB nodes for an in-memory node: one, unless it has very large elements.
 fn count_nodes<'a>(node: impl Iterator<Item = Cow<'a, [u8]>>, plain_from_bytes: usize) -> usize {
     let (mut count, mut is_open) = (0, false);
     for element in node {
-        let is_plain = element.len() >= plain_from_bytes;
+        let is_plain = is_plain(&element, plain_from_bytes);
         count += usize::from(is_plain || !is_open);
         is_open = !is_plain;
     }
@@ -157,7 +162,7 @@ fn nodes_of<'a>(
     }
     let (mut pieces, mut open) = (Vec::new(), Builder::default());
     for element in node {
-        if element.len() < plain_from_bytes {
+        if !is_plain(&element, plain_from_bytes) {
             open.push(&element);
             continue;
         }

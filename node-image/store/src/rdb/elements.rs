@@ -4,9 +4,10 @@
 //! value of gigabytes is never held twice or parsed twice, and needs no work after its last byte.
 
 use super::cursor::{Cursor, Length, Stop, damaged};
-use super::reader::Version;
 use super::stream::PartialStream;
-use super::{NODE_PACKED, NODE_PLAIN, Problem, kind, legacy, module_type, scores, unknown_type};
+use super::templates::{self, Templates};
+use super::version::Version;
+use super::{NODE_PACKED, NODE_PLAIN, Problem, kind, legacy, modules, scores};
 use crate::entry::INLINE_BYTES_MAX;
 use crate::hash::Hash;
 use crate::intset::IntSet;
@@ -41,6 +42,7 @@ pub(crate) enum Partial {
     Text { bytes: Vec<u8>, left: u64 },
     Elements(Elements),
     Stream(Box<PartialStream>),
+    Templated(templates::Values),
 }
 
 impl Partial {
@@ -60,6 +62,7 @@ impl Partial {
             }
             Partial::Elements(elements) => elements.step(cursor, limits),
             Partial::Stream(stream) => stream.step(cursor),
+            Partial::Templated(values) => values.step(cursor, limits),
         }
     }
 
@@ -69,6 +72,7 @@ impl Partial {
             Partial::Text { bytes, .. } => StringValue::raw(std::mem::take(bytes)).into(),
             Partial::Elements(elements) => elements.grown.take(),
             Partial::Stream(stream) => stream.take().into(),
+            Partial::Templated(values) => std::mem::replace(&mut values.hash, Hash::new()).into(),
         }
     }
 }
@@ -116,6 +120,7 @@ pub(crate) struct Elements {
 pub(crate) fn begin(
     code: u8,
     from: Version,
+    templates: &Templates,
     cursor: &mut Cursor<'_>,
     limits: &Limits,
 ) -> Result<Begun, Stop> {
@@ -123,9 +128,14 @@ pub(crate) fn begin(
     let value = match code {
         kind::STRING => return text(cursor),
         // In later Redis versions this type code means something else.
-        kind::HASH_TIMED if !from.is_valkey() => return Err(Stop::Bad(unknown_type(code))),
-        kind::HASH_METADATA.. if from.is_valkey() => return damaged("unknown value type"),
-        kind::MODULE => return Err(Stop::Bad(module_type(cursor.length()?))),
+        kind::HASH_TIMED if !from.is_valkey() => return Err(Stop::Bad(from.refusal(code))),
+        kind::HASH_METADATA.. if from.is_valkey() => return Err(Stop::Bad(from.refusal(code))),
+        kind::HASH_TEMPLATE_LISTPACK..=kind::HASH_TEMPLATE_ARRAY_REF
+            if from.is_redis_since(templates::VERSION) =>
+        {
+            return templates.begin(code, cursor, limits);
+        }
+        kind::MODULE => return Err(Stop::Bad(modules::refusal(cursor.length()?))),
         kind::LIST
         | kind::LIST_QUICKLIST
         | kind::LIST_QUICKLIST_2
@@ -166,7 +176,7 @@ pub(crate) fn begin(
             cursor.take(8)?;
             timed_hash(&blob(listpack_elements(&cursor.string()?))?, limits)?
         }
-        other => return Err(Stop::Bad(unknown_type(other))),
+        other => return Err(Stop::Bad(from.refusal(other))),
     };
     Ok(Begun::Whole(value))
 }
@@ -298,7 +308,7 @@ fn timed_hash(elements: &[Vec<u8>], limits: &Limits) -> Result<Value, Stop> {
     if hash.is_empty() { Err(Stop::Bad(Problem::Empty)) } else { Ok(hash.into()) }
 }
 
-fn add_field(
+pub(super) fn add_field(
     hash: &mut Hash,
     field: &[u8],
     value: &[u8],
@@ -319,7 +329,7 @@ fn intset_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
     Ok(numbers.iter().map(|number| IntText::new(number).to_vec()).collect())
 }
 
-fn listpack_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
+pub(super) fn listpack_elements(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
     const BAD: Problem = Problem::Damaged("a listpack is corrupt");
     let elements = listpack::read(bytes).map_err(|_| BAD)?;
     elements.map(|element| element.map(|e| e.to_vec()).map_err(|_| BAD)).collect()

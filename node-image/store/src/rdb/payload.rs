@@ -9,7 +9,8 @@
 use super::cursor::{Cursor, Stop};
 use super::elements::{Begun, begin};
 use super::format::version_of;
-use super::reader::Version;
+use super::templates::Templates;
+use super::version::Version;
 use super::writer::{Writer, WriterOptions};
 use super::{Problem, RdbError, VERSION_WRITTEN, opcode};
 use crate::crc64::crc64;
@@ -102,7 +103,9 @@ fn body(payload: &[u8]) -> Result<(Version, &[u8]), Problem> {
     let version = version.first_chunk::<2>().copied().map_or(0, u16::from_le_bytes);
     let version = Version::of_payload(version)?;
     let sum = u64::from_le_bytes(*sum);
-    if sum != crc64(0, summed) {
+    // Redis 8.8 accepts 0 for no checksum, and 8.10 replicates HIMPORT with such payloads.
+    let is_omitted = sum == 0 && version.is_redis_since(14);
+    if !is_omitted && sum != crc64(0, summed) {
         return Err(Problem::Checksum);
     }
     Ok((version, body))
@@ -124,7 +127,7 @@ fn whole(payload: &[u8], limits: &Limits) -> Result<Value, Problem> {
 
 fn value(version: Version, cursor: &mut Cursor<'_>, limits: &Limits) -> Result<Value, Stop> {
     let code = cursor.byte()?;
-    match begin(code, version, cursor, limits)? {
+    match begin(code, version, &Templates::default(), cursor, limits)? {
         Begun::Whole(value) => Ok(value),
         Begun::Partial(mut partial) => {
             while !partial.step(cursor, limits)? {}

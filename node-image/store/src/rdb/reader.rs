@@ -5,8 +5,11 @@
 
 use super::cursor::{Cursor, Stop};
 use super::elements::{Begun, Partial, begin};
+use super::modules::{Auxiliary, skip_key_metadata};
 use super::payload::EARLY_LIBRARY;
-use super::{Problem, RdbError, VERSION_READ_MAX, VERSION_VALKEY, opcode};
+use super::templates::{self, Templates};
+use super::version::Version;
+use super::{Problem, RdbError, opcode};
 use crate::access::Usage;
 use crate::crc64::crc64;
 use crate::limits::Limits;
@@ -58,6 +61,7 @@ enum State {
     Header,
     Between,
     Inside { key: Vec<u8>, partial: Partial },
+    Skipping(Auxiliary),
     Ended,
 }
 
@@ -92,6 +96,7 @@ pub struct Reader {
     offset: u64,
     crc: u64,
     version: Version,
+    templates: Templates,
     ahead: Ahead,
     state: State,
 }
@@ -107,6 +112,7 @@ impl Reader {
             offset: 0,
             crc: 0,
             version: Version::default(),
+            templates: Templates::default(),
             ahead: Ahead::default(),
             state: State::Header,
         }
@@ -169,8 +175,14 @@ impl Reader {
     /// The key of the entry at the current position, for error messages.
     fn key_at_hand(&self) -> Option<Vec<u8>> {
         let mut cursor = Cursor::new(self.leftover());
-        let code = cursor.byte().ok()?;
-        if code >= opcode::SLOT_IMPORT || !matches!(self.state, State::Between) {
+        let mut code = cursor.byte().ok()?;
+        while !self.version.is_valkey() && matches!(code, opcode::NO_EVICT | opcode::KEY_METADATA) {
+            if code == opcode::KEY_METADATA {
+                skip_key_metadata(&mut cursor).ok()?;
+            }
+            code = cursor.byte().ok()?;
+        }
+        if code >= opcode::FIRST || !matches!(self.state, State::Between) {
             return None;
         }
         cursor.string().ok()
@@ -182,7 +194,7 @@ impl Reader {
         let mut item = None;
         match &mut self.state {
             State::Header => {
-                self.version = read_header(&mut cursor)?;
+                self.version = Version::of_header(&mut cursor)?;
                 self.state = State::Between;
             }
             State::Inside { key, partial } => {
@@ -196,6 +208,12 @@ impl Reader {
                     self.state = State::Between;
                 } else if whole == Some(true) {
                     item = Some(self.ahead.entry(std::mem::take(key), partial.take()));
+                    self.state = State::Between;
+                }
+            }
+            State::Skipping(record) => {
+                if record.step(&mut cursor)? {
+                    item = record.notice();
                     self.state = State::Between;
                 }
             }
@@ -249,23 +267,24 @@ impl Reader {
             }
             // Slots that a Valkey node is importing. Their keys arrive like any others, and the
             // replication stream decides what happens to them.
-            opcode::SLOT_IMPORT if self.version.valkey || self.version.number == 11 => {
+            opcode::SLOT_IMPORT if self.version.is_valkey() || self.version.number == 11 => {
                 cursor.string()?;
                 // A first and a last slot for each range.
                 for _ in 0..cursor.length()?.saturating_mul(2) {
                     cursor.length()?;
                 }
             }
-            opcode::SLOT_IMPORT => {
-                return Err(Stop::Bad(Problem::Content("a module's key metadata")));
-            }
             opcode::FUNCTION => item = Some(Item::Library(cursor.string()?)),
             opcode::FUNCTION_BEFORE_7 => return Err(Stop::Bad(EARLY_LIBRARY)),
-            opcode::MODULE_AUX => return Err(Stop::Bad(Problem::Content("module auxiliary data"))),
+            opcode::MODULE_AUX => self.state = State::Skipping(Auxiliary::begin(&mut cursor)?),
+            opcode::HASH_TEMPLATE if self.version.is_redis_since(templates::VERSION) => {
+                self.templates.add(&mut cursor)?;
+            }
             opcode::END => return self.end(),
+            opcode::FIRST.. => return Err(Stop::Bad(self.version.refusal(code))),
             code => {
                 let key = cursor.string()?;
-                match begin(code, self.version, &mut cursor, &self.limits) {
+                match begin(code, self.version, &self.templates, &mut cursor, &self.limits) {
                     Err(Stop::Bad(Problem::Empty)) => item = Some(self.ahead.empty(key)),
                     Err(stop) => return Err(stop),
                     Ok(Begun::Whole(value)) => item = Some(self.ahead.entry(key, value)),
@@ -298,45 +317,4 @@ impl Reader {
 fn expiry(at_ms: i64) -> u64 {
     // A time before 1970 is treated like any other time in the past.
     u64::try_from(at_ms).unwrap_or(1)
-}
-
-/// An RDB version of Redis or of Valkey, which number their versions differently.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Version {
-    number: u16,
-    valkey: bool,
-}
-
-impl Version {
-    /// The version in a payload's footer. There is no magic, so the number identifies the variant:
-    /// Redis' and Valkey's numbers are far apart.
-    pub(crate) fn of_payload(number: u16) -> Result<Self, Problem> {
-        let version = Self { number, valkey: number == VERSION_VALKEY };
-        if version.is_read() { Ok(version) } else { Err(Problem::Version(u32::from(number))) }
-    }
-
-    pub(crate) fn is_valkey(self) -> bool {
-        self.valkey
-    }
-
-    fn is_read(self) -> bool {
-        if self.valkey {
-            return self.number == VERSION_VALKEY;
-        }
-        (1..=VERSION_READ_MAX).contains(&self.number)
-    }
-}
-
-fn read_header(cursor: &mut Cursor<'_>) -> Result<Version, Stop> {
-    let header: [u8; 9] = cursor.array()?;
-    let (name, valkey) = match header.strip_prefix(b"VALKEY") {
-        Some(rest) => (rest, true),
-        None => (header.strip_prefix(b"REDIS").ok_or(Stop::Bad(Problem::NotRdb))?, false),
-    };
-    let number: u16 = std::str::from_utf8(name)
-        .ok()
-        .and_then(|digits| digits.parse().ok())
-        .ok_or(Stop::Bad(Problem::NotRdb))?;
-    let version = Version { number, valkey };
-    if version.is_read() { Ok(version) } else { Err(Stop::Bad(Problem::Version(number.into()))) }
 }

@@ -1,5 +1,7 @@
 //! Tests of the RDB format. Byte strings marked as such were produced by Redis 7.0.15.
 
+mod newer;
+
 use super::*;
 use crate::hash::Hash;
 use crate::list::{End, List};
@@ -219,11 +221,11 @@ fn a_payload_with_one_flipped_bit_is_refused() {
 }
 
 #[test]
-fn a_payload_of_a_later_version_is_refused() {
+fn a_payload_of_an_implausible_version_is_refused() {
     let mut bytes = dump_payload(&text(b"x"), &limits());
     let at = bytes.len() - 10;
-    bytes[at] = 15;
-    assert_eq!(restored(&bytes).unwrap_err().problem, Problem::Version(15));
+    bytes[at] = 222;
+    assert_eq!(restored(&bytes).unwrap_err().problem, Problem::Version(222));
 }
 
 fn sample() -> (Vec<u8>, Vec<Item>) {
@@ -424,11 +426,11 @@ fn a_payload_of_libraries_says_what_is_wrong_with_it() {
 }
 
 #[test]
-fn versions_that_nobody_taught_us_are_refused() {
+fn implausible_versions_are_refused() {
     for (header, problem) in [
-        ("REDIS0015", Problem::Version(15)),
+        ("REDIS0987", Problem::Version(987)),
         ("REDIS0000", Problem::Version(0)),
-        ("VALKEY081", Problem::Version(81)),
+        ("VALKEY079", Problem::Version(79)),
         ("HELLO0010", Problem::NotRdb),
         ("REDIS00x0", Problem::NotRdb),
     ] {

@@ -1,0 +1,130 @@
+//! Tests of what newer servers and modules write. The bytes are assembled from the layouts.
+
+use super::*;
+use crate::listpack::Builder;
+
+fn block(elements: &[&str]) -> Vec<u8> {
+    let mut builder = Builder::default();
+    elements.iter().for_each(|element| builder.push(element.as_bytes()));
+    let bytes = builder.finish();
+    [vec![bytes.len() as u8], bytes].concat()
+}
+
+fn payload_of(version: u8, body: &[u8]) -> Vec<u8> {
+    with_right_sum(&[body, &[version], &[0; 9]].concat())
+}
+
+fn refusal(header: &str, body: &[u8]) -> String {
+    let error = read_all(&snapshot_of(header, body), 999).unwrap_err();
+    format!("{}: {}", error.key.unwrap_or_default().escape_ascii(), error.problem)
+}
+
+#[test]
+fn a_newer_version_is_read_while_its_records_are_known() {
+    for header in ["REDIS0015", "REDIS0042", "VALKEY081", "VALKEY099"] {
+        assert_eq!(only_entry(&snapshot_of(header, b"\xfe\x00\x00\x01k\x01v")), text(b"v"));
+    }
+    for version in [15, 79, 81, 99] {
+        assert_eq!(restored(&payload_of(version, b"\x00\x01v")), Ok(text(b"v")));
+    }
+    let valkey = b"\x16\x01\x01f\x01v\x07\0\0\0\0\0\0\0";
+    assert_eq!(restored(&payload_of(81, valkey)), Ok(timed([("f", "v", Some(7))])));
+    assert!(restored(&payload_of(15, valkey)).is_err());
+}
+
+#[test]
+fn an_unknown_record_is_refused_by_key_and_by_its_type_in_that_dialect() {
+    for (header, body, expected) in [
+        ("VALKEY081", &b"\x17\x01k\x00"[..], "k: unsupported value type: path hash (RDB type 23)"),
+        ("REDIS0015", b"\x17\x01k\x00", "k: unsupported value type: hash with field expiry"),
+        ("VALKEY081", b"\x18\x01k\x00", "k: unsupported value type: unknown type of a newer"),
+        ("VALKEY081", b"\x1c\x01k\x00", "k: unsupported value type: unknown type of a newer"),
+        ("VALKEY081", b"\x1e\x01k\x00", "k: unsupported value type: unknown type of a newer"),
+        ("REDIS0016", b"\x21\x01k\x00", "k: unsupported value type: unknown type of a newer"),
+        ("REDIS0014", b"\x1d\x01k\x00", "k: unknown value type"),
+        ("VALKEY081", b"\xf2*1\r\n", ": unsupported value type: unknown record of a newer"),
+        ("REDIS0017", b"\xf1\x00\x01k\x01v", "k: unsupported value type: key that is protected"),
+        (
+            "REDIS0013",
+            b"\xf3\x01abcd\x02\x07\x00\x00\x01k\x01v",
+            "k: unsupported content: a module",
+        ),
+    ] {
+        let got = refusal(header, body);
+        assert!(got.starts_with(expected), "{header}: {got}");
+    }
+    let problem = restored(&payload_of(16, b"\x21\x00")).unwrap_err().problem;
+    assert!(matches!(problem, Problem::Type { code: 33, .. }));
+}
+
+#[test]
+fn hashes_with_templates_become_ordinary_hashes() {
+    let expected = hash([("age", "42"), ("name", "Ann")]);
+    let (packed, plain) = (block(&["7", "42", "Ann"]), b"\xc0\x2a\x03Ann".to_vec());
+    let templates = b"\xf2\x03\x01\x01x\xf2\x07\x02\x03age\x04name\xfe\x00";
+    for value in [[b"\x1e\x01k", &packed[..]].concat(), [b"\x20\x01k\x07", &plain[..]].concat()] {
+        let snapshot = snapshot_of("REDIS0015", &[templates, &value[..]].concat());
+        assert_eq!(only_entry(&snapshot), expected);
+        assert_eq!(read_all(&snapshot, 1), read_all(&snapshot, 999));
+        assert_eq!(refusal("REDIS0015", &value), "k: a hash refers to an unknown template");
+    }
+    for names in [[vec![0], block(&["age", "name"])].concat(), b"\x01\x02\x03age\x04name".to_vec()]
+    {
+        for (code, values) in [(29, &packed), (31, &plain)] {
+            let payload = payload_of(15, &[&[code], &names[..], values].concat());
+            assert_eq!(restored(&payload), Ok(expected.clone()));
+        }
+    }
+}
+
+#[test]
+fn a_damaged_template_is_refused() {
+    let short = [b"\xf2\x00\x02\x01a\x01b\x1e\x01k", &block(&["0", "v"])[..]].concat();
+    for (body, expected) in [
+        (&b"\xf2\x00\x00"[..], "has no fields"),
+        (b"\xf2\x00\x01\x01a\xf2\x00\x01\x01b", "the same id"),
+        (b"\xf2\x00\x02\x01a\x01a\x20\x01k\x00\x01v\x01w", "duplicate hash field"),
+        (b"\x1f\x01k\x02", "unknown format"),
+        (b"\xf2\x00\x81\xff\xff\xff\xff\xff\xff\xff\xff\x01a", "string encoding"),
+        (&short, "more or fewer values"),
+    ] {
+        let got = refusal("REDIS0015", body);
+        assert!(got.contains(expected), "{got}");
+    }
+}
+
+#[test]
+fn a_payload_of_redis_8_8_may_omit_its_checksum() {
+    let unsummed = |version| restored(&[&b"\x00\x01v"[..], &[version], &[0; 9]].concat());
+    assert_eq!([unsummed(14), unsummed(15)], [Ok(text(b"v")), Ok(text(b"v"))]);
+    assert!(unsummed(10).is_err() && unsummed(80).is_err());
+}
+
+#[test]
+fn auxiliary_data_of_modules_is_skipped_and_reported_if_it_has_content() {
+    // The id of `ft_index0`, and whether the record precedes or follows the keys.
+    let start = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x02\x02\x01";
+    let unused = [start, &b"\x02\x00\x00"[..]].concat();
+    let used = [start, &b"\x01\x05\x03abcd\x04abcdefgh\x05\x03idx\x05\xc0\x07\x00"[..]].concat();
+    let body = [&unused, &b"\x00\x01k\x01v"[..], &used].concat();
+    for piece in [1, 999] {
+        let items = read_all(&snapshot_of("REDIS0011", &body), piece).unwrap();
+        let [Item::Entry { .. }, Item::Aux { key, value }, Item::End] = &items[..] else {
+            panic!("{items:?}");
+        };
+        assert_eq!(key, AUX_SKIPPED);
+        assert!(value.starts_with(b"skipped the search indexes of the module type 'ft_index0'"));
+    }
+    let damaged = [start, &b"\x09"[..]].concat();
+    assert_eq!(refusal("REDIS0011", &damaged), ": a module's data has an unknown tag");
+}
+
+#[test]
+fn a_list_element_on_which_servers_disagree_is_written_outside_a_listpack() {
+    let long = vec![b'x'; 16_378];
+    let mut writer = Writer::bare(WriterOptions { compress: false, ..WriterOptions::default() });
+    writer.bare_value(&list([&long]));
+    assert_eq!(writer.take(), [&b"\x12\x01\x01\x7f\xfa"[..], &long].concat());
+    let mixed = list([&b"a"[..], &long, b"b"]);
+    assert_eq!(restored(&dump_payload(&mixed, &limits())), Ok(mixed));
+}
