@@ -77,6 +77,7 @@ pub(super) fn dump(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// -1 stands for all.
 pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     const BUCKETS: usize = 1000;
+    acl::check_implied(ctx.core, ctx.client, "scan")?;
     bootstrap::check(ctx.core)?;
     let (db, mut next) = (database(ctx, args[2])?, integer(args[3])? as u64);
     let (slot, store, mut keys) = (Slot::new(integer(args[4])? as u64), &ctx.core.store, vec![]);
