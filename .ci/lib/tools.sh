@@ -39,7 +39,7 @@ make_tools() {
   "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5'
   # These use apt too, which cannot run twice at once, so they are not left to the background.
   tests/rig/build pause helm helm4
-  for tool in redis-{source,6.2.6,7.4.7,8.6.2,8.8.0} redis7 valkey-{source,9.1.0} valkey{8,9} seaweedfs tcl; do
+  for tool in redis-{source,6.2.6,7.2.11,7.4.7,8.6.2,8.8.0} redis7 valkey-{source,9.1.0} valkey{8,9} seaweedfs tcl; do
     tests/compat/suites/fetch "$tool"
   done
 }

@@ -76,6 +76,17 @@ impl Process {
         }
     }
 
+    /// Sends `STOP`, `CONT` or `TERM`.
+    pub fn signal(&self, name: &str) {
+        let signal = match name {
+            "STOP" => Signal::STOP,
+            "CONT" => Signal::CONT,
+            "TERM" => Signal::TERM,
+            _ => panic!("unknown signal {name}"),
+        };
+        self.send_signal(signal).unwrap();
+    }
+
     /// A number from `/proc/PID/status`, such as `VmRSS` (in KiB).
     pub fn status(&self, name: &str) -> io::Result<u64> {
         let pid = self.pid().unwrap_or_default();

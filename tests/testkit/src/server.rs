@@ -3,8 +3,6 @@
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 
-use rustix::process::Signal;
-
 use crate::{Connection, Process, TIMEOUT, field, free_port, programs, until};
 
 /// A server, running or not. It is killed on drop.
@@ -84,17 +82,6 @@ impl Server {
             Some(reply) => (!reply.starts_with("-LOADING")).then_some(true),
             None => (!self.is_running()).then_some(false),
         })
-    }
-
-    /// Sends `STOP`, `CONT` or `TERM`.
-    pub fn signal(&self, name: &str) {
-        let signal = match name {
-            "STOP" => Signal::STOP,
-            "CONT" => Signal::CONT,
-            "TERM" => Signal::TERM,
-            _ => panic!("unknown signal {name}"),
-        };
-        self.send_signal(signal).unwrap();
     }
 
     /// Waits until it exits. `None` if a signal has killed it.

@@ -34,7 +34,7 @@ impl Source {
         Self::of(&programs::of_release(release, &name), &args)
     }
 
-    fn of(program: &Path, args: &[&str]) -> Self {
+    pub(crate) fn of(program: &Path, args: &[&str]) -> Self {
         let root = tempfile::tempdir().unwrap();
         let mut server = Server::new(program, &["--save", ""], free_port(), root.path());
         server.add_args(args);
@@ -85,8 +85,13 @@ fn form_cluster(root: &Path, shards: usize, args: &[&str]) -> Vec<Server> {
         let ports = (free_port(), if shard == 0 { first_bus } else { free_port() });
         let mut node = Server::ours_at(ports, root, &["--cluster-enabled", "yes"]);
         node.add_args(&["--holdfast-cluster-id", CLUSTER_ID]);
-        node.add_args(&["--control-password-file", password.to_str().unwrap()]);
+        // With all three, the node knows the agent as a peer.
+        for file in ["--control-password-file", "--requirepass-file", "--masterauth-file"] {
+            node.add_args(&[file, password.to_str().unwrap()]);
+        }
         node.restart();
+        let no_password = format!("AUTH {PASSWORD}\r\nACL SETUSER default nopass\r\n");
+        assert_eq!(node.connect().pipeline(no_password.as_bytes(), 2), ["OK"; 2]);
         let (first, next) = (shard * 16384 / shards, (shard + 1) * 16384 / shards);
         assert_eq!(node.ask(&format!("CLUSTER ADDSLOTSRANGE {first} {}", next - 1)), "OK");
         assert_eq!(node.ask(&format!("CLUSTER SET-CONFIG-EPOCH {}", shard + 1)), "OK");

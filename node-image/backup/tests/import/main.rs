@@ -4,5 +4,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod every_write;
 mod harness;
+mod large;
 mod source_loss;
+mod stream;

@@ -191,7 +191,7 @@ impl Client {
     /// True for the backup agent. Its buffers are as large as the key that it reads, and must
     /// evict neither clients nor keys. A migration's buffers are about to become keys.
     pub(crate) fn is_uncounted(&self) -> bool {
-        self.is_peer && !self.is_migration
+        self.is_peer && self.kind == ClientKind::Normal && !self.is_migration
     }
 
     /// Takes out the query buffer and the parser, so that requests can run from them.

@@ -20,6 +20,7 @@ use std::path::Path;
 
 use super::kernel_bytes;
 use crate::config::{Name, allocator};
+use crate::engine::clients::Client;
 use crate::engine::core::Core;
 use crate::engine::replication::feed;
 use crate::engine::replication::receive::memory_limit;
@@ -228,7 +229,8 @@ fn relieve(core: &mut Core, marks: Thresholds, resident: usize) {
     if feed::close_costliest(core) {
         return;
     }
-    let (mut buffers, mut evictable) = (0, 0);
+    let agents = core.clients.iter().filter(|client| client.is_uncounted());
+    let (mut buffers, mut evictable) = (agents.map(Client::memory_bytes).sum::<usize>(), 0);
     for client in core.clients.iter().filter(|client| client.counted_bytes > LARGE_CLIENT_BYTES) {
         buffers += client.counted_bytes;
         evictable += if client.no_evict { 0 } else { client.counted_bytes.min(client.claims) };
