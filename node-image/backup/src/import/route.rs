@@ -1,13 +1,13 @@
 //! Sends each request of a source's replication stream to the shard that owns its keys.
 //!
 //! ```text
-//!   request                                        what happens
-//!   keys of one shard                              it is sent there
-//!   DEL, MSET or SMOVE across shards               it is split
-//!   any other across shards                        its keys are fetched, changed here, written back
-//!   a script of Redis 6                            it runs here, and its writes are routed
-//!   one whose result depends on the server         its keys are copied from the source
-//!   an unknown one                                 the same; the source names its keys
+//!   request                                   what happens
+//!   keys of one shard                         it is sent there
+//!   DEL, MSET or SMOVE                        it is split
+//!   any other across shards                   its keys are fetched, changed here, written back
+//!   a script of Redis 6                       it runs here, and its writes are routed
+//!   one whose result depends on the server    its keys are copied from the source
+//!   an unknown one                            the same; the source names its keys
 //! ```
 //!
 //! Transactions are not kept together, because no client can see the target.

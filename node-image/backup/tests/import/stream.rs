@@ -73,6 +73,20 @@ fn many_relative_ttls_are_exact_after_a_long_lag() {
     assert_one_equal_copy(&source, &mut import);
 }
 
+/// Moving both lists for each request would take the import minutes.
+#[test]
+fn a_long_queue_across_shards_does_not_make_the_import_fall_behind() {
+    let (source, mut requests) = (Source::ours(&[]), Vec::new());
+    source.fill("k", 100);
+    (0..50_000).for_each(|job| encode_into(&mut requests, &["LPUSH", "a", &job.to_string()]));
+    source.connect().pipeline(&std::mem::take(&mut requests), 50_000);
+    let mut import = follow(&source, 2);
+    assert!(key_slot(b"b").0 < 8192 && key_slot(b"a").0 >= 8192);
+    (0..20_000).for_each(|_| encode_into(&mut requests, &["RPOPLPUSH", "a", "b"]));
+    source.connect().pipeline(&requests, 20_000);
+    assert_one_equal_copy(&source, &mut import);
+}
+
 #[test]
 fn a_reader_of_hyperloglogs_does_not_block_the_cutover() {
     let source = Source::ours(&[]);
@@ -95,10 +109,12 @@ fn a_reader_of_hyperloglogs_does_not_block_the_cutover() {
 #[test]
 #[ignore = "needs Redis 8.8"]
 fn the_keys_of_an_unknown_command_are_copied() {
-    let source = Source::release("redis-8.8.0", &["--rename-command", "APPEND", "GROW"]);
+    let renamed = ["--rename-command", "APPEND", "GROW", "--rename-command", "PUBLISH", "NO.KEYS"];
+    let source = Source::release("redis-8.8.0", &renamed);
     source.fill("k", 100);
     let mut import = follow(&source, 2);
     assert_eq!([source.ask("GROW k1 x"), source.ask("GROW new x")], ["2", "1"]);
+    assert_eq!(source.ask("NO.KEYS name value"), "0");
     assert_one_equal_copy(&source, &mut import);
 }
 

@@ -1,8 +1,8 @@
 //! Reads keys from the source again, for writes that the stream does not describe exactly.
 //!
 //! ```text
-//!   exact ──(inexact write)──> due ──(read at the source's offset N)──> ahead ──(stream passes N)──> exact
-//!                               ^────────────(any write before N)─────────┘
+//!   exact ──(inexact write)──> due ──(read at offset N)──> ahead ──(stream passes N)──> exact
+//!                               ^───(any write before N)─────┘
 //! ```
 //!
 //! What is read may already include writes that the stream has yet to bring, and applying those
@@ -105,36 +105,43 @@ impl Recopies {
         if count == 0 || !is_wanted && count < DUE_KEYS_MAX {
             return Ok(());
         }
-        let mut whole_time = Duration::ZERO;
-        // They stay due after an error, because the stream may be resumed.
-        for (db, keys) in &self.due {
-            let with = |wanted: Part| -> Vec<_> {
-                keys.iter().filter(|one| *one.1 == wanted).map(|one| one.0.clone()).collect()
-            };
-            let started = Instant::now();
-            for keys in with(Part::Whole).chunks(BATCH_KEYS) {
-                primary.dump(*db, keys, |key, entry, _| target.replace(*db, key, entry))?;
-            }
-            whole_time += started.elapsed();
-            for keys in with(Part::Expiry).chunks(BATCH_KEYS) {
-                // If the key or its TTL is gone by now, the stream will bring that.
-                for (key, at_ms) in keys.iter().zip(primary.expiries(*db, keys)?) {
-                    if at_ms >= 0 {
-                        target.write(
-                            *db,
-                            key,
-                            &[b"PEXPIREAT", key, &IntText::new(at_ms), b"XX"],
-                        )?;
-                    }
+        let (mut whole, expiring) = (self.batches(Part::Whole), self.batches(Part::Expiry));
+        if !is_wanted && whole.len() < expiring.len() {
+            whole.clear();
+        }
+        let started = Instant::now();
+        for (db, keys) in &whole {
+            primary.dump(*db, keys, |key, entry, _| target.replace(*db, key, entry))?;
+            self.paused_until =
+                Some(Instant::now() + PAUSE_MAX.min(started.elapsed() * PAUSE_TIMES));
+        }
+        for (db, keys) in &expiring {
+            // If the key or its TTL is gone by now, the stream will bring that.
+            for (key, at_ms) in keys.iter().zip(primary.expiries(*db, keys)?) {
+                if at_ms >= 0 {
+                    target.write(*db, key, &[b"PEXPIREAT", key, &IntText::new(at_ms), b"XX"])?;
                 }
             }
         }
-        self.paused_until = Some(Instant::now() + PAUSE_MAX.min(whole_time * PAUSE_TIMES));
+        // The keys stay due after an error, because the stream may be resumed.
         let until = primary.info()?.number("master_repl_offset");
-        for (db, keys) in std::mem::take(&mut self.due) {
-            let read = keys.into_iter().map(|(key, part)| (key, (part, until)));
-            self.ahead.entry(db).or_default().extend(read);
+        for (db, keys) in whole.into_iter().chain(expiring) {
+            let (due, ahead) = (self.due.entry(db).or_default(), self.ahead.entry(db).or_default());
+            let read = keys.iter().filter_map(|key| due.remove_entry(key));
+            ahead.extend(read.map(|(key, part)| (key, (part, until))));
         }
+        self.due.retain(|_, keys| !keys.is_empty());
         Ok(())
+    }
+
+    /// The keys of which this part is due, with their database.
+    fn batches(&self, part: Part) -> Vec<(usize, Vec<Vec<u8>>)> {
+        let mut batches = Vec::new();
+        for (db, due) in &self.due {
+            let keys = due.iter().filter(|(_, own)| **own == part).map(|(key, _)| key.clone());
+            let keys: Vec<_> = keys.collect();
+            batches.extend(keys.chunks(BATCH_KEYS).map(|keys| (*db, keys.to_vec())));
+        }
+        batches
     }
 }
