@@ -376,13 +376,13 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
             Ok(())
         }
         Command::Failover { name, pod, wait } => {
-            operations::failover(&session, &name, &pod, wait.duration()).await
+            Box::pin(operations::failover(&session, &name, &pod, wait.duration())).await
         }
         Command::Restart { name, wait } => {
             operations::restart(&session, &name, wait.duration()).await
         }
         Command::Approve { name, wait } => {
-            operations::approve(&session, &name, wait.duration()).await
+            Box::pin(operations::approve(&session, &name, wait.duration())).await
         }
         Command::Fence { name, pod } => operations::fence(&session, &name, &pod, true).await,
         Command::Unfence { name, pod } => operations::fence(&session, &name, &pod, false).await,

@@ -41,7 +41,8 @@ const SOON: Duration = Duration::from_millis(200);
 /// Longest time to the next reconcile while something is not as desired.
 const LATER: Duration = Duration::from_secs(5);
 
-/// Time to the next reconcile of a converged cluster.
+/// Time to the next reconcile of a converged cluster. Keep it well below 30 s: each one renews the
+/// backup agent's mandate to delete, which lasts 60 s.
 const AT_REST: Duration = Duration::from_secs(15);
 
 /// Shortest time between the starts of two reconciles, so that a burst of events becomes one

@@ -115,7 +115,15 @@ impl Session {
     }
 
     async fn backup(&self, name: &str) -> Result<RedisBackup, PluginError> {
-        self.backups().get(name).await.map_err(api_error(format!("read RedisBackup {name}")))
+        let found = self.backups().get_opt(name).await;
+        match found.map_err(api_error(format!("read RedisBackup {name}")))? {
+            Some(backup) => Ok(backup),
+            None => refuse(format!(
+                "namespace {} has no RedisBackup {name}; kubectl holdfast backups lists them, and \
+                 holdfast backup list those in a store",
+                self.namespace
+            )),
+        }
     }
 
     async fn backup_status(&self, name: &str) -> Result<RedisBackupStatus, PluginError> {

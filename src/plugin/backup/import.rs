@@ -19,6 +19,14 @@ async fn read(session: &Session, name: &str) -> Result<(BootstrapStatus, String)
     Ok((load, condition.map(|one| one.reason).unwrap_or_default()))
 }
 
+/// Whether the cluster is loading from a server, and not from a store.
+async fn is_live(session: &Session, name: &str) -> Result<bool, PluginError> {
+    let cluster = session.cluster(name).await?;
+    let stage = cluster.status.and_then(|status| Some(status.bootstrap?.stage));
+    let address = cluster.spec.bootstrap.and_then(|bootstrap| bootstrap.import?.address);
+    Ok(address.is_some() && stage == Some(BootstrapStage::Loading))
+}
+
 pub(super) async fn cut_over(
     session: &Session,
     name: &str,
@@ -32,8 +40,8 @@ pub(super) async fn cut_over(
     let (status, reason) = read(session, name).await?;
     if status.stage < BootstrapStage::Opening {
         // Only the agent knows whether it has a copy of a source that has failed.
-        let may_have_copy = force && status.stage == BootstrapStage::Loading && reason != "Loading";
-        if status.lag.is_none() && (!may_have_copy || reason == "AgentUnavailable") {
+        let may_have_copy = force && reason != "AgentUnavailable" && is_live(session, name).await?;
+        if status.lag.is_none() && !may_have_copy {
             let line = progress_line(&status.message, status.progress.as_ref());
             return refuse(format!("{name} is not following a source yet: {line}"));
         }
@@ -65,9 +73,7 @@ pub(super) async fn reimport(
     name: &str,
     wait: &Wait,
 ) -> Result<(), PluginError> {
-    let bootstrap = session.cluster(name).await?.spec.bootstrap;
-    let is_live = bootstrap.is_some_and(|one| one.import.is_some_and(|one| one.address.is_some()));
-    if !is_live || read(session, name).await?.0.stage != BootstrapStage::Loading {
+    if !is_live(session, name).await? {
         return refuse(format!("RedisCluster {name} is not importing from a server"));
     }
     let request = Timestamp::now().to_string();

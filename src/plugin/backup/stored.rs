@@ -1,10 +1,9 @@
 //! `keep-backup` and `delete-backup`.
 
 use super::{Outcome, follow, refuse};
-use crate::api::{ANNOTATION_DELETE_BACKUP, ANNOTATION_KEEP, BackupPhase};
+use crate::api::conditions::ConditionType;
+use crate::api::{ANNOTATION_DELETE_BACKUP, ANNOTATION_KEEP, BackupPhase, RedisBackup};
 use crate::plugin::{PluginError, Session, Wait, api_error};
-
-const WAITING: &str = "waiting for the backup agent";
 
 pub(super) async fn keep(
     session: &Session,
@@ -31,7 +30,7 @@ pub(super) async fn keep(
                 refuse(format!("RedisBackup {name}: {}", status.message))
             }
             Some(why) => refuse(format!("RedisBackup {name}: {why}")),
-            None => Ok(Outcome::Busy(WAITING.to_owned())),
+            None => waiting(session, &backup).await,
         }
     })
     .await
@@ -64,11 +63,20 @@ pub(super) async fn delete(session: &Session, name: &str, wait: &Wait) -> Result
             return Ok(Outcome::Done(format!("deleted RedisBackup {name} and its backup")));
         };
         let Some(why) = left.status.and_then(|status| status.refusal) else {
-            return Ok(Outcome::Busy(WAITING.to_owned()));
+            return waiting(session, &backup).await;
         };
         // A deletion that was reported as refused must not happen later.
         session.annotate_backup(name, ANNOTATION_DELETE_BACKUP, None).await?;
         refuse(format!("RedisBackup {name} was not deleted: {why}"))
     })
     .await
+}
+
+/// Shows what keeps the agent from serving a request.
+async fn waiting(session: &Session, backup: &RedisBackup) -> Result<Outcome, PluginError> {
+    let conditions =
+        session.cluster(&backup.spec.cluster).await?.status.unwrap_or_default().conditions;
+    let ready = conditions.iter().find(|one| one.type_ == ConditionType::BackupReady.as_str());
+    let cause = ready.filter(|one| one.status != "True").map(|one| format!(": {}", one.message));
+    Ok(Outcome::Busy(format!("waiting for the backup agent{}", cause.unwrap_or_default())))
 }
