@@ -243,6 +243,6 @@ impl<'a> Source<'a> {
                 .map(|one| one.address)
                 .collect());
         }
-        Ok(self.ask_sentinel(|one, name| listed_by(one, "SLAVES", name))?.unwrap_or_default())
+        Ok(self.ask_sentinel(|one, name| listed_by(one, "REPLICAS", name))?.unwrap_or_default())
     }
 }

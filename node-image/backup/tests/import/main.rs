@@ -4,8 +4,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test ends by it")]
 
+mod connections;
 mod every_write;
+mod failover;
 mod harness;
 mod large;
+mod relay;
 mod source_loss;
 mod stream;

@@ -1,10 +1,26 @@
 //! The copy survives whatever happens to its source.
 
+use std::time::Duration;
+
 use holdfast_testkit::content::{self, assert_same};
 use holdfast_testkit::writes::load_library;
-use holdfast_wire::backup_agent::Cutover;
+use holdfast_testkit::{eventually, free_port};
+use holdfast_wire::backup_agent::{Cutover, ImportJob};
 
-use crate::harness::{Import, Source};
+use crate::harness::{Import, Source, job_at};
+use crate::relay::{Relay, Rules};
+
+fn forced() -> Cutover {
+    Cutover { force: true, ..Cutover::default() }
+}
+
+fn following(keys: usize) -> (Source, Import) {
+    let source = Source::ours(&[]);
+    source.fill("k", keys);
+    let import = Import::start(2, source.job());
+    import.until_following();
+    (source, import)
+}
 
 #[test]
 fn a_cutover_opens_an_equal_copy() {
@@ -16,4 +32,155 @@ fn a_cutover_opens_an_equal_copy() {
     assert_eq!((import.keys(), import.copies()), (1000, 1));
     import.cut_over(Cutover::default()).unwrap();
     assert_same("import", &import.content(&[]), &content::of(&source, &[]));
+}
+
+#[test]
+fn a_new_agent_keeps_and_opens_the_copy_of_a_source_that_restarted_empty() {
+    let (mut source, mut import) = following(1000);
+    load_library(&mut source.connect(), "late");
+    eventually("it arrives", || import.nodes[1].ask("FUNCTION LIST").contains("late"));
+    let original = content::of(&source, &[]);
+    source.server.restart();
+    assert!(import.until_failure("SourceLostData").contains("has 0 keys, and the copy 1000"));
+    import.restart_agent();
+    import.until_failure("SourceLostData");
+    assert!(import.cut_over(Cutover::default()).unwrap_err().contains("--force"));
+    assert!(import.cut_over(forced()).unwrap().starts_with("kept 1000 keys"));
+    assert_same("import", &import.content(&[]), &original);
+}
+
+#[test]
+fn a_forced_cutover_does_not_wait_for_a_frozen_source() {
+    let (source, mut import) = following(100);
+    source.signal("STOP");
+    assert!(import.cut_over(forced()).unwrap().starts_with("kept 100 keys"));
+}
+
+#[test]
+fn a_consent_gives_up_one_copy_only() {
+    let (mut source, mut import) = following(100);
+    source.server.restart();
+    source.fill("k", 10);
+    import.until_failure("SourceLostData");
+    import.instructions.recopy = Some("1".to_owned());
+    import.until_following();
+    assert_eq!(import.keys(), 10);
+    import.agent.kill();
+    source.server.restart();
+    import.restart_agent();
+    import.until_failure("SourceLostData");
+    assert_eq!((import.keys(), import.copies()), (10, 2));
+}
+
+#[test]
+fn a_consent_restarts_an_import_that_follows() {
+    let (_source, mut import) = following(100);
+    import.instructions.recopy = Some("1".to_owned());
+    import.until("it copies again", |state| state.lag.is_some() && import.copies() == 2);
+    import.cut_over(Cutover::default()).unwrap();
+    assert_eq!((import.keys(), import.copies()), (100, 2));
+}
+
+#[test]
+fn other_keys_do_not_replace_the_copy_but_the_restored_ones_do() {
+    let (mut source, mut import) = following(2000);
+    import.agent.kill();
+    source.server.restart();
+    source.fill("other", 3000);
+    import.restart_agent();
+    assert!(import.until_failure("SourceLostData").contains("lacks most"));
+    source.fill("k", 2000);
+    import.until_following();
+    assert_eq!(import.keys(), 5000);
+}
+
+#[test]
+fn a_partial_copy_is_kept_but_not_opened_and_a_refused_force_stays_refused() {
+    let mut source = Source::ours(&["--notify-keyspace-events", "EA"]);
+    source.fill("k", 3000);
+    let delay = Duration::from_millis(50);
+    let proxy = Relay::start(Rules { backend: source.port, delay, ..Rules::default() });
+    let mut import = Import::start(2, ImportJob { scan_only: true, ..job_at(proxy.port) });
+    import.until("some keys have arrived", |state| state.load.done > 300);
+    source.server.restart();
+    assert!(import.until_failure("SourceLostData").contains("incomplete copy"));
+    import.restart_agent();
+    assert!(import.cut_over(forced()).unwrap_err().contains("not complete"));
+    assert!((300..3000).contains(&import.keys()));
+    proxy.change(|rules| rules.delay = Duration::ZERO);
+    source.fill("k", 3000);
+    import.until_following();
+    source.server.kill();
+    import.restart_agent();
+    import.until_failure("SourceUnavailable");
+    assert!(import.state().is_some_and(|state| state.refused_cutover.is_some()));
+}
+
+#[test]
+fn a_copy_of_which_a_shard_is_lost_is_not_opened() {
+    let (mut source, mut import) = following(100);
+    source.server.kill();
+    import.agent.kill();
+    assert_eq!(import.nodes[1].ask("CONFIG SET holdfast-bootstrap no"), "OK");
+    assert_eq!(["FLUSHALL", "FUNCTION FLUSH"].map(|one| import.nodes[1].ask(one)), ["OK"; 2]);
+    assert_eq!(import.nodes[1].ask("CONFIG SET holdfast-bootstrap yes"), "OK");
+    import.restart_agent();
+    assert!(import.cut_over(forced()).unwrap_err().contains("not complete"));
+}
+
+#[test]
+fn a_source_that_is_refused_later_does_not_cost_the_copy() {
+    let (source, mut import) = following(100);
+    let mut client = source.connect();
+    assert_eq!([client.text("SELECT 3"), client.text("SET a 1")], ["OK"; 2]);
+    import.until_failure("UnsupportedData");
+    import.restart_agent();
+    import.until_failure("UnsupportedData");
+    assert_eq!(import.keys(), 100);
+}
+
+#[test]
+fn a_source_whose_info_understates_is_imported_whole() {
+    for (scan_only, lie) in [(true, "xx0:keys=500"), (false, "db0:keys=100")] {
+        let source = Source::ours(&["--notify-keyspace-events", "EA"]);
+        source.fill("k", 500);
+        let rewrite = Some(("db0:keys=500", lie));
+        let proxy = Relay::start(Rules { backend: source.port, rewrite, ..Rules::default() });
+        let mut import = Import::start(1, ImportJob { scan_only, ..job_at(proxy.port) });
+        import.until_following();
+        let summary = import.cut_over(Cutover::default());
+        assert_eq!(summary.unwrap(), "imported 500 keys and compared 500");
+    }
+}
+
+#[test]
+fn a_database_that_info_omits_is_found() {
+    let source = Source::ours(&[]);
+    let mut client = source.connect();
+    assert_eq!([client.text("SELECT 3"), client.text("SET a 1")], ["OK"; 2]);
+    let rewrite = Some(("db3:keys", "xx3:keys"));
+    let proxy = Relay::start(Rules { backend: source.port, rewrite, ..Rules::default() });
+    let import = Import::start(1, ImportJob { once: true, ..job_at(proxy.port) });
+    assert!(import.until_failure("UnsupportedData").contains("database 3"));
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn one_small_shard_that_restarts_empty_is_noticed() {
+    let [(large, _), (mut small, bus)] = [(); 2].map(|()| {
+        let bus = free_port().to_string();
+        (Source::release("redis-8.8.0", &["--cluster-enabled", "yes", "--cluster-port", &bus]), bus)
+    });
+    large.ask("CLUSTER ADDSLOTSRANGE 500 16383");
+    small.ask("CLUSTER ADDSLOTSRANGE 0 499");
+    large.ask(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", small.port));
+    for node in [&large, &small] {
+        eventually("it serves", || node.ask("CLUSTER INFO").contains("state:ok"));
+        node.fill("k", 2000);
+    }
+    let import = Import::start(1, large.job());
+    import.until_following();
+    small.server.restart();
+    assert!(import.until_failure("SourceLostData").contains("shard with slot 0 has 0 keys"));
+    assert_eq!(import.keys(), 2000);
 }
