@@ -114,6 +114,8 @@ impl<'a> Import<'a> {
 
     /// Deletes what the target holds. `recopy` is the user's consent that this uses up.
     pub(crate) fn replace_copy(&mut self, recopy: Option<String>) -> Result {
+        // These connections have seen the keys, so the feed has not reached a restarted server.
+        self.source.check(&mut self.primaries)?;
         let address = self.source.job.address.clone();
         // The status would otherwise hide why an import starts again and again.
         let after = self.meter.read().failure.map(|one| format!(" again, after: {}", one.message));

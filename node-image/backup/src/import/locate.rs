@@ -234,6 +234,20 @@ impl<'a> Source<'a> {
         Reason::SourceUnavailable.fail(format!("{} now leads to another server", self.job.address))
     }
 
+    /// Whether a Sentinel of Valkey 9 or later may watch this primary. One that the job does not
+    /// name is taken to have the primary's version.
+    pub(super) fn has_valkey_9_sentinel(&mut self, primary: &mut Primary) -> Result<bool> {
+        let is_valkey_9 = |info: Info| info.number("valkey_version") >= 9;
+        if let Some(info) = self.ask_sentinel(|sentinel, _| Info::of(sentinel))? {
+            return Ok(is_valkey_9(info));
+        }
+        if self.is_cluster || !is_valkey_9(primary.info()?) {
+            return Ok(false);
+        }
+        let clients = primary.server.call(&["CLIENT", "LIST", "TYPE", "pubsub"])?;
+        Ok(text(&clients).contains(" name=sentinel-"))
+    }
+
     /// The replicas that the cluster or Sentinel could promote, including those that are down.
     pub(super) fn candidates(&mut self, primary: &mut Primary) -> Result<Vec<String>> {
         if self.is_cluster {

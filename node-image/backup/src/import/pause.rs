@@ -83,6 +83,9 @@ fn replicas_of(source: &mut Source<'_>, primary: &mut Primary) -> Result<Vec<Con
     if !primary.is_redis_7 && !replicas.is_empty() {
         return Err(unsafe_source(format!("{address} has replicas, and is older than Redis 7")));
     }
+    if !replicas.is_empty() && source.has_valkey_9_sentinel(primary)? {
+        return Err(unsafe_source("Valkey's Sentinel unpauses servers in a coordinated failover"));
+    }
     Ok(replicas)
 }
 

@@ -1,5 +1,6 @@
 //! Sources that fail over: during an import, and during the pause of a cutover.
 
+use std::path::Path;
 use std::time::Duration;
 
 use holdfast_testkit::{Connection, Server, eventually, free_port, programs, until};
@@ -47,15 +48,14 @@ fn cluster() -> (Source, Source, Import) {
     (primary, replica, import)
 }
 
-fn sentinel(root: &std::path::Path, primary: &Server) -> Server {
+fn sentinel(program: &Path, root: &Path, primary: &Server) -> Server {
     let port = free_port();
     let (dir, file) = (root.join(port.to_string()), root.join(format!("{port}.conf")));
     std::fs::create_dir(&dir).unwrap();
     let monitor = format!("sentinel monitor main 127.0.0.1 {} 1", primary.port);
     std::fs::write(&file, format!("{monitor}\nsentinel down-after-milliseconds main 3000\n"))
         .unwrap();
-    let program = programs::of_release(REDIS, "redis-server");
-    let mut server = Server::new(&program, &[file.to_str().unwrap(), "--sentinel"], port, &dir);
+    let mut server = Server::new(program, &[file.to_str().unwrap(), "--sentinel"], port, &dir);
     server.restart();
     server
 }
@@ -88,7 +88,8 @@ fn replicas_that_are_promoted_after_the_cutover_accept_no_writes() {
 fn sentinel_finds_no_server_that_accepts_writes_during_the_pause() {
     let (root, primary) = (tempfile::tempdir().unwrap(), Source::release(REDIS, &[]));
     let replica = replica_of(REDIS, &primary, &[]);
-    let (mut first, second) = (sentinel(root.path(), &primary), sentinel(root.path(), &primary));
+    let program = programs::of_release(REDIS, "redis-server");
+    let [mut first, second] = [(); 2].map(|()| sentinel(&program, root.path(), &primary));
     eventually("the Sentinels meet", || first.ask("SENTINEL SENTINELS main") != "[]");
     let mut import = Import::start(1, behind(&first));
     import.until_following();
@@ -100,6 +101,21 @@ fn sentinel_finds_no_server_that_accepts_writes_during_the_pause() {
     eventually("Sentinel gives up the primary", || second.log().contains("+try-failover"));
     replica.ask("REPLICAOF NO ONE");
     assert!(!accepts_writes(&primary) && !accepts_writes(&replica));
+}
+
+#[test]
+#[ignore = "needs tests/compat/suites/fetch valkey-9.1.0"]
+fn a_sentinel_that_can_unpause_is_refused_even_if_the_job_does_not_name_it() {
+    let (root, primary) = (tempfile::tempdir().unwrap(), Source::release("valkey-9.1.0", &[]));
+    let _replica = replica_of("valkey-9.1.0", &primary, &[]);
+    let program = programs::of_release("valkey-9.1.0", "valkey-server");
+    let sentinel = sentinel(&program, root.path(), &primary);
+    eventually("Sentinel subscribes", || primary.info("pubsub_channels") == "1");
+    for job in [behind(&sentinel), primary.job()] {
+        let mut import = Import::start(1, job);
+        import.until_following();
+        assert!(import.cut_over(paused()).unwrap_err().contains("coordinated failover"));
+    }
 }
 
 #[test]

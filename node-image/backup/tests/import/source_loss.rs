@@ -155,12 +155,12 @@ fn a_source_whose_info_understates_is_imported_whole() {
 
 #[test]
 fn a_database_that_info_omits_is_found() {
-    let source = Source::ours(&[]);
+    let source = Source::ours(&["--notify-keyspace-events", "EA"]);
     let mut client = source.connect();
     assert_eq!([client.text("SELECT 3"), client.text("SET a 1")], ["OK"; 2]);
     let rewrite = Some(("db3:keys", "xx3:keys"));
     let proxy = Relay::start(Rules { backend: source.port, rewrite, ..Rules::default() });
-    let import = Import::start(1, ImportJob { once: true, ..job_at(proxy.port) });
+    let import = Import::start(1, ImportJob { scan_only: true, ..job_at(proxy.port) });
     assert!(import.until_failure("UnsupportedData").contains("database 3"));
 }
 
