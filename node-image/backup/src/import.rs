@@ -1,8 +1,8 @@
 //! Copies a live Redis or Valkey, and follows it until a cutover.
 //!
-//! One thread serves all primaries of the source in turn, each through a [`Feed`]. After an error or
-//! a failover, replication streams are resumed if possible. Otherwise the attempt ends. The next one
-//! deletes the copy only once the source has been checked for lost data and has begun to deliver.
+//! One thread serves all primaries of the source in turn, each through a [`Feed`]. After an error
+//! or a failover, replication streams are resumed if possible. Otherwise the attempt ends. The next
+//! one deletes the copy only once the source has passed the check for lost data and is delivering.
 
 mod compare;
 mod cutover;

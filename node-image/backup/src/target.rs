@@ -1,6 +1,6 @@
 //! Writes to the primaries of a cluster that is closed to clients.
 //!
-//! Any error ends the load, and the next attempt starts by deleting everything. So a failover or a
+//! Any error ends the load, and the next one starts by deleting everything. So a failover or a
 //! slot migration of the target cannot lose a write unnoticed.
 
 mod scan;

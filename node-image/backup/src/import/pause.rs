@@ -1,8 +1,8 @@
 //! Pauses the writers of a source, on every server that could become its primary.
 //!
 //! A pause belongs to one process, and survives its promotion. Sentinel even causes a failover,
-//! because a paused primary looks dead to it. The agent is gone soon after the cutover, so it cannot
-//! react: all replicas are paused too, and a source with unknown replicas is refused.
+//! because a paused primary looks dead to it. The agent is gone soon after the cutover and cannot
+//! react. So all replicas are paused too, and a source with unknown replicas is refused.
 //!
 //! A paused replica applies nothing. It must catch up first, or a failover after a refused cutover
 //! would lose the source's last writes.
@@ -52,7 +52,7 @@ fn replicas_of(source: &mut Source<'_>, primary: &mut Primary) -> Result<Vec<Con
     let (mut listed, mut candidates) =
         (listed_replicas(&info).ok_or_else(hidden)?, source.candidates(primary)?);
     let (mut replicas, mut run_ids) = (Vec::new(), BTreeSet::new());
-    // INFO may have other addresses for the same replicas, so these are tried only if any is missing.
+    // INFO may have other addresses for the same replicas, so it only fills the gaps.
     let (mut links, mut linked) = (listed.len(), 0);
     while let Some(next) = candidates.pop().or_else(|| listed.pop().filter(|_| linked < links)) {
         let reached = source.connect(&next).and_then(|mut one| Ok((Info::of(&mut one)?, one)));

@@ -41,9 +41,8 @@ pub(super) struct SourceShard {
 }
 
 fn header() -> String {
-    format!(
-        "#!lua name={RECORD_LIBRARY}\nredis.register_function('{RECORD_LIBRARY}', function() end)\n-- "
-    )
+    let name = RECORD_LIBRARY;
+    format!("#!lua name={name}\nredis.register_function('{name}', function() end)\n-- ")
 }
 
 impl Record {

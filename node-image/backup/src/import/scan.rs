@@ -45,10 +45,10 @@ fn has_notifications(primary: &mut Primary) -> Result<bool> {
     let classes = reply.as_array().and_then(|pair| pair.get(1)).map(text);
     if classes.as_ref().is_some_and(|classes| !classes.contains('E') || !classes.contains('A')) {
         return Reason::InvalidSettings.fail(format!(
-                "{} cannot be followed; allow PSYNC and REPLCONF, set its notify-keyspace-events to EA, \
-                 or set import.once for a one-time copy",
-                primary.server.address
-            ));
+            "{} cannot be followed; allow PSYNC and REPLCONF, set its notify-keyspace-events \
+                 to EA, or set import.once for a one-time copy",
+            primary.server.address
+        ));
     }
     Ok(classes.is_some())
 }
