@@ -51,10 +51,7 @@ impl BackupHistory {
                 cache.clusters().into_iter().filter(|one| one.namespace == key.namespace);
             facts.origin = neighbours.find_map(|cluster| cache.get(&cluster, name));
         }
-        let since = self.without_nodes_since.unwrap_or_else(Instant::now);
-        self.without_nodes_since = observed.pods.is_empty().then_some(since);
-        facts.without_nodes_ms =
-            self.without_nodes_since.map_or(0, |since| since.elapsed().as_millis() as u64);
+        facts.without_nodes_ms = self.without_nodes_ms(observed.pods.is_empty());
         let [bootstrap, backup] = agent_names(&key.name);
         let name =
             if bootstrap_stage(object) == BootstrapStage::Completed { backup } else { bootstrap };
@@ -104,6 +101,12 @@ impl BackupHistory {
             rejects_arguments: exit_code(&live) == Some(USAGE_ERROR),
         });
         facts
+    }
+
+    fn without_nodes_ms(&mut self, has_none: bool) -> u64 {
+        let since = self.without_nodes_since.unwrap_or_else(Instant::now);
+        self.without_nodes_since = has_none.then_some(since);
+        self.without_nodes_since.map_or(0, |since| since.elapsed().as_millis() as u64)
     }
 }
 
