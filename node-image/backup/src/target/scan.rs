@@ -7,7 +7,7 @@ use super::Target;
 use crate::error::Result;
 
 impl Target {
-    /// Visits every key of a database, or of one slot in it, at least once. `visit` may delete keys.
+    /// Visits every key of a database, or of one slot, at least once. `visit` may delete keys.
     pub(crate) fn scan(
         &mut self,
         db: usize,

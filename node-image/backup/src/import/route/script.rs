@@ -96,8 +96,9 @@ impl Router {
             run.loaded.append(&mut run.missed);
             inputs = run.loaded;
         };
-        let is_stale = run.loaded.iter().any(|input| {
-            matches!(input, Input::Key(db, key) if self.recopies.part(*db, key) == Some(Part::Whole))
+        let is_stale = run.loaded.iter().any(|input| match input {
+            Input::Key(db, key) => self.recopies.part(*db, key) == Some(Part::Whole),
+            Input::Pattern(..) => false,
         });
         self.is_reliable &= !run.is_uncertain && !is_stale;
         if is_stale {
