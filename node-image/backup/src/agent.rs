@@ -16,7 +16,8 @@ use holdfast_wire::backup_agent::{Instructions, Job, REVISION, Settings, State};
 use ring::hmac;
 
 use crate::error::{Reason, Result, lock};
-use crate::meter::Meter;
+use crate::mandate::Moment;
+use crate::meter::{Meter, now_ms};
 use crate::net::{Nodes, random_id, read_password};
 use crate::store::Bucket;
 
@@ -30,6 +31,8 @@ struct Agent {
     state: Mutex<State>,
     tasks: Mutex<BTreeMap<String, Meter>>,
     load: Meter,
+    /// See [`Moment::contact_ms`].
+    contact_ms: Mutex<Option<i64>>,
 }
 
 /// Runs until the process is killed.
@@ -46,6 +49,7 @@ pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
         state: Mutex::new(State { revision: REVISION, ..State::default() }),
         tasks: Mutex::default(),
         load: Meter::default(),
+        contact_ms: Mutex::default(),
     };
     std::thread::scope(|scope| {
         for _ in 0..CONNECTIONS_MAX {
@@ -59,7 +63,13 @@ pub(crate) fn run(settings: &Settings, listener: &TcpListener) -> Result {
             });
         }
         match &backups {
-            Some((job, store)) => backups::run(&agent, job, store),
+            Some((job, store)) => {
+                if let Err(error) = backups::run(&agent, job, store) {
+                    // The other threads never end.
+                    tracing::error!("Failed to start: {error}.");
+                    std::process::exit(1);
+                }
+            }
             None => load::run(&agent, job),
         }
     });
@@ -85,12 +95,18 @@ impl Agent {
             lock(&self.tasks)
                 .retain(|key, _| instructions.tasks.iter().any(|task| task.key() == *key));
             lock(&self.state).instructions = instructions;
+            *lock(&self.contact_ms) = Some(now_ms());
         }
+        lock(&self.contact_ms).iter_mut().for_each(|at_ms| *at_ms = now_ms());
         // A backup is listed before its task finishes, so the tasks are read first.
         let tasks =
             lock(&self.tasks).iter().map(|(key, meter)| (key.clone(), meter.read())).collect();
         let state = State { tasks, load: self.load.read(), ..lock(&self.state).clone() };
         socket.write_all(format!("{}\n", serde_json::to_string(&state)?).as_bytes())
+    }
+
+    fn now(&self) -> Moment {
+        Moment { contact_ms: *lock(&self.contact_ms), now_ms: now_ms() }
     }
 
     /// Waits until `find` returns something for the instructions, or the time is over.

@@ -1,22 +1,38 @@
 //! The continuous archive: each shard's replication stream in segments, and a catalog of them.
 //!
-//! Streams are appended in memory (`follow.rs`). [`Archive::publish`] uploads the segments and then
-//! the catalog, so the stored catalog names only what is stored. A new process continues from it.
+//! ```text
+//!   followers ──> memory ──┬── every 3 s under writes ──> a journal entry for all shards
+//!                          └── 4 MiB or 200 entries ────> a checkpoint: segments, then the catalog
+//! ```
+//!
+//! Segments and a catalog for every upload would cost by the second, whatever is written. With the
+//! journal, an upload is one small object, which the next checkpoint replaces.
+//!
+//! - The stored catalog names only what is stored. A new process continues from it.
+//! - A time is offered only after the store had it while the catalog still named this agent as its
+//!   owner. A successor claims the catalog before it reads the journal, so it has all those times.
 
 mod catalog;
 mod chain;
 pub(crate) mod follow;
+mod history;
+mod publish;
 
 pub(crate) use catalog::{Catalog, Piece};
 pub(crate) use chain::Chain;
+pub(crate) use history::{Chunk, History};
+pub(crate) use publish::Urgency;
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use holdfast_wire::log_mark::{self, LogMark};
+use holdfast_wire::log_mark::{self, LogMark, Position};
+use holdfast_wire::slot::SlotSet;
 
 use crate::error::{Reason, Result, lock};
-use crate::format::{CATALOG, OBJECT_BYTES_MAX, Packer, segment_name, to_document};
-use crate::store::{Store, in_parallel};
+use crate::format::Snapshot;
+use chain::next_second;
+use publish::Stored;
 
 /// The mark that a request of the stream carries.
 pub(crate) fn mark_in(args: &[&[u8]]) -> Result<Option<LogMark>> {
@@ -30,103 +46,124 @@ pub(crate) fn mark_in(args: &[&[u8]]) -> Result<Option<LogMark>> {
     }
 }
 
-struct Segment {
-    stream: String,
-    start: u64,
-    bytes: Vec<u8>,
+/// What has been read from the nodes.
+#[derive(Default)]
+struct Live {
+    history: History,
+    /// The agent has claimed the catalog, and knows of no successor.
+    is_owner: bool,
+    /// The first second that has all writes.
+    written_ms: i64,
+    /// There are writes that no upload has taken yet.
+    has_writes: bool,
 }
 
-impl Segment {
-    fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
-    }
-
-    fn upload(&self, store: &dyn Store) -> Result {
-        let (name, mut packer) =
-            (segment_name(&self.stream, &(self.start..self.end())), Packer::new()?);
-        packer.write(&self.bytes)?;
-        store.put(&name, packer.finish(&name)?)
-    }
-}
-
-/// A catalog, and the segments that it needs beyond the stored one.
-struct Batch {
-    catalog: Catalog,
-    segments: Vec<Segment>,
+/// The times that can be restored.
+#[derive(Debug, Default)]
+pub(crate) struct Offer {
+    pub(crate) windows: Vec<(i64, i64)>,
+    /// Every write before this time is in the last window.
+    pub(crate) archived_ms: Option<i64>,
 }
 
 pub(crate) struct Archive {
-    current: Mutex<Batch>,
-    /// The stored catalog, and the batch whose upload has failed.
-    stored: Mutex<(Catalog, Option<Batch>)>,
+    /// Locked before `live`, and during requests to the store.
+    stored: Mutex<Stored>,
+    live: Mutex<Live>,
+    /// The number of bases that are being uploaded.
+    uploads: AtomicUsize,
+    /// The number of segments and parts that were stored since [`Archive::take_added`].
+    added: AtomicUsize,
 }
 
 impl Archive {
-    pub(crate) fn open(store: &dyn Store) -> Result<Self> {
-        let catalog: Catalog = store.document(CATALOG)?.unwrap_or_default();
-        let stored = Mutex::new((catalog.clone(), None));
-        Ok(Self { current: Mutex::new(Batch { catalog, segments: Vec::new() }), stored })
+    /// `agent` identifies this process. What no time from `cutoff_ms` on needs is not offered,
+    /// because retention deletes from a full store without recording that in the catalog.
+    pub(crate) fn new(agent: String, is_continuous: bool, cutoff_ms: i64) -> Self {
+        let stored = Mutex::new(Stored::new(agent, is_continuous, cutoff_ms));
+        Self { stored, live: Mutex::default(), uploads: 0.into(), added: 0.into() }
+    }
+
+    pub(crate) fn is_owner(&self) -> bool {
+        lock(&self.live).is_owner
     }
 
     pub(crate) fn with_catalog<T>(&self, change: impl FnOnce(&mut Catalog) -> T) -> T {
-        change(&mut lock(&self.current).catalog)
+        change(&mut lock(&self.live).history.catalog)
     }
 
     pub(crate) fn pending_bytes(&self) -> usize {
-        lock(&self.current).segments.iter().map(|segment| segment.bytes.len()).sum()
+        lock(&self.live).history.tail_bytes()
     }
 
-    /// Appends whole requests at `start`. Each mark comes with the offset after it. False if the
-    /// stream's chain does not continue there, as after a failover.
-    pub(crate) fn append(
-        &self,
-        stream: &str,
-        mut start: u64,
-        bytes: &[u8],
-        marks: &[(u64, LogMark)],
-    ) -> bool {
-        let Batch { catalog, segments } = &mut *lock(&self.current);
-        let Some(chain) = catalog.open_chain(stream).filter(|chain| chain.end == start) else {
+    /// Finds or starts the chain of a primary with these slots. Returns the offset to read from.
+    pub(crate) fn attach(&self, position: &Position, slots: &SlotSet) -> Option<u64> {
+        let mut live = lock(&self.live);
+        live.is_owner.then(|| live.history.catalog.attach(position, slots))
+    }
+
+    /// False if the stream's chain does not continue at `start`, as after a failover.
+    pub(crate) fn append(&self, stream: &str, start: u64, chunk: &Chunk) -> bool {
+        let live = &mut *lock(&self.live);
+        let Some(chain) = live.history.catalog.open_chain(stream).filter(|_| live.is_owner) else {
             return false;
         };
-        chain.end += bytes.len() as u64;
-        for chunk in bytes.chunks(OBJECT_BYTES_MAX) {
-            let continues = |one: &&mut Segment| one.stream == stream && one.end() == start;
-            match segments.iter_mut().rfind(continues) {
-                Some(last) if last.bytes.len() + chunk.len() <= OBJECT_BYTES_MAX => {
-                    last.bytes.extend_from_slice(chunk);
-                }
-                _ => segments.push(Segment {
-                    stream: stream.to_owned(),
-                    start,
-                    bytes: chunk.to_vec(),
-                }),
-            }
-            start += chunk.len() as u64;
+        if let Some(marks) = chunk.last_write {
+            let before = chunk.marks[..marks].last().map_or(chain.last_ms(), |one| one.1.time_ms);
+            (live.written_ms, live.has_writes) = (live.written_ms.max(next_second(before)), true);
         }
-        marks.iter().all(|(offset, mark)| chain.add_mark(*offset, mark))
+        let is_open = live.history.append(stream, start, chunk);
+        if chunk.marks.last().is_some_and(|(_, mark)| mark.is_final)
+            && live.history.catalog.has_stopped()
+        {
+            live.history.catalog.seal();
+        }
+        is_open
     }
 
-    /// Stores everything so far, and returns the stored catalog.
-    pub(crate) fn publish(&self, store: &dyn Store) -> Result<Catalog> {
-        let (stored, failed) = &mut *lock(&self.stored);
-        for _ in 0..=usize::from(failed.is_some()) {
-            let batch = failed.get_or_insert_with(|| {
-                let Batch { catalog, segments } = &mut *lock(&self.current);
-                Batch { catalog: catalog.clone(), segments: std::mem::take(segments) }
-            });
-            in_parallel(
-                &batch.segments,
-                |segment| segment.upload(store),
-                |done| done.map(|()| true),
-            )?;
-            batch.segments.clear();
-            if batch.catalog != *stored {
-                store.put(CATALOG, to_document(CATALOG, &batch.catalog)?)?;
-            }
-            *stored = std::mem::take(&mut batch.catalog);
-            *failed = None;
+    /// Whether a stream's chain lacks a base that is younger than `since_ms`, and has this key.
+    pub(crate) fn needs_base(&self, stream: &str, since_ms: i64, key: Option<&str>) -> bool {
+        self.with_catalog(|catalog| {
+            catalog.open_chain(stream).is_some_and(|chain| {
+                chain
+                    .usable_bases()
+                    .next_back()
+                    .is_none_or(|base| base.mark.time_ms < since_ms || base.key.as_deref() != key)
+            })
+        })
+    }
+
+    /// Adds the base that `upload` stores. Until then, nothing refers to its parts.
+    pub(crate) fn add_base(&self, upload: impl FnOnce() -> Result<Snapshot>) -> Result {
+        self.uploads.fetch_add(1, SeqCst);
+        let result = upload().map(|base| {
+            self.added.fetch_add(base.parts as usize, SeqCst);
+            self.with_catalog(|catalog| catalog.add_base(&base));
+        });
+        self.uploads.fetch_sub(1, SeqCst);
+        result
+    }
+
+    pub(crate) fn is_adding_base(&self) -> bool {
+        self.uploads.load(SeqCst) > 0
+    }
+
+    pub(crate) fn take_added(&self) -> usize {
+        self.added.swap(0, SeqCst)
+    }
+
+    pub(crate) fn offer(&self) -> Offer {
+        let stored = lock(&self.stored);
+        let (mut catalog, live) = (stored.catalog.clone(), lock(&self.live));
+        let (written_ms, newest) = (live.written_ms, live.history.catalog.clone());
+        drop(live);
+        catalog.trim(stored.cutoff_ms, 0);
+        let windows = catalog.windows();
+        let end_ms = windows.last().map(|(_, end_ms)| *end_ms);
+        let is_current = end_ms >= Some(written_ms);
+        Offer {
+            archived_ms: if is_current { end_ms.max(newest.end_ms()) } else { end_ms },
+            windows,
         }
-        Ok(stored.clone())
     }
 }

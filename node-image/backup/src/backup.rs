@@ -40,6 +40,22 @@ impl Collected {
             !shard.slots.is_empty()
         });
     }
+
+    /// Writes the manifest, unless another agent has completed the same backup.
+    pub(crate) fn complete(
+        &self,
+        store: &dyn Store,
+        id: &str,
+        started_ms: i64,
+        completed_ms: i64,
+    ) -> Result<Manifest> {
+        let (name, id, shards) = (Manifest::name(id), id.to_owned(), self.0.clone());
+        let manifest = Manifest { id, started_ms, completed_ms, shards, is_kept: false };
+        match store.replace(&name, to_document(&name, &manifest)?, None)? {
+            Some(_) => Ok(manifest),
+            None => Reason::StoreUnavailable.fail(format!("{name} was written meanwhile")),
+        }
+    }
 }
 
 /// Returns the backup with this ID, which an earlier process may have completed.
@@ -51,15 +67,19 @@ pub(crate) fn take(nodes: &Nodes, store: &dyn Store, id: &str, meter: &Meter) ->
             return Ok(manifest);
         }
         collect(nodes, store, collected, meter)?;
-        let (id, shards) = (id.to_owned(), collected.0.clone());
-        let manifest = Manifest { id, started_ms, completed_ms: now_ms(), shards };
-        store.put(&name, to_document(&name, &manifest)?).map(|()| manifest)
+        collected.complete(store, id, started_ms, now_ms())
     };
     let (mut advanced, mut failures) = (Instant::now(), 0);
     loop {
         let missing = collected.missing();
         let error = match attempt(&mut collected) {
             Err(error) if error.reason.is_transient() => error,
+            Err(error) if error.reason == Reason::StoreFull && !collected.missing().is_empty() => {
+                let parts = collected.0.iter().flat_map(|shard| shard.snapshot.part_names());
+                // Retention removes what is left.
+                let _ = store.delete(&parts.collect::<Vec<_>>());
+                return Err(error);
+            }
             result => return result,
         };
         failures += 1;

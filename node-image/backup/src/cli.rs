@@ -1,15 +1,17 @@
 //! The command line of `holdfast-backup`.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
 use holdfast_wire::backup_agent::{Location, REVISION, RecoveryJob, Settings};
 
-use crate::archive::Catalog;
+use crate::archive::History;
 use crate::error::{Reason, Result};
-use crate::format::CATALOG;
+use crate::format::{Manifest, Snapshot};
 use crate::meter::{Meter, date};
+use crate::restore::Selection;
 use crate::store::{Bucket, Store};
 use crate::{agent, restore};
 
@@ -34,6 +36,17 @@ enum Command {
         #[arg(long)]
         target_time: Option<jiff::Timestamp>,
     },
+    /// Delete a backup of a cluster that no longer exists. Snapshots that its archive needs stay.
+    Delete {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// The cluster, if the store has several.
+        #[arg(long)]
+        cluster: Option<String>,
+        /// The name or the ID of the backup.
+        #[arg(long)]
+        backup: String,
+    },
     /// Run the agent. The operator starts this.
     #[command(hide = true)]
     Agent {
@@ -56,11 +69,14 @@ struct StoreArgs {
     /// The S3 region.
     #[arg(long)]
     region: Option<String>,
+    /// The age identity file, if the store is encrypted.
+    #[arg(long)]
+    key_file: Option<String>,
 }
 
 impl From<StoreArgs> for Location {
-    fn from(StoreArgs { url, endpoint, region }: StoreArgs) -> Self {
-        Self { url, endpoint, region, credentials_dir: None, key_file: None }
+    fn from(StoreArgs { url, endpoint, region, key_file }: StoreArgs) -> Self {
+        Self { url, endpoint, region, credentials_dir: None, key_file }
     }
 }
 
@@ -96,6 +112,11 @@ fn run(command: Command) -> Result {
             println!("{}", restore::verify(&store, &selection, &Meter::default())?);
             Ok(())
         }
+        Command::Delete { store, cluster, backup } => {
+            let (location, backup) = (store.into(), Some(backup));
+            let job = RecoveryJob { location, cluster, backup, target_ms: None };
+            delete(&restore::find_cluster(&job)?, job.backup.as_deref())
+        }
         Command::Agent { settings, bind, .. } => {
             let settings: Settings = serde_json::from_str(&settings)
                 .map_err(|error| Reason::InvalidSettings.error(error))?;
@@ -109,20 +130,46 @@ fn run(command: Command) -> Result {
 }
 
 fn list(location: &Location) -> Result {
-    for directory in Bucket::new(location)?.directories()? {
+    for directory in restore::clusters(location)? {
         let store: &dyn Store = &Bucket::new(location)?.within(&directory);
         println!("{directory}");
-        for backup in store.manifests(&store.backup_ids()?)? {
+        for backup in store.manifests(store.backup_ids()?.iter().map(|(id, _)| id))? {
+            let keys: BTreeSet<_> = backup.snapshots().flat_map(|one| &one.key).collect();
+            let notes = keys.into_iter().map(|key| format!("  key {key}"));
             println!(
-                "  backup {}  {}  {} bytes",
+                "  backup {}  {}  {} bytes{}",
                 backup.id,
                 date(backup.started_ms),
-                backup.stored_bytes()
+                backup.stored_bytes(),
+                notes.chain(backup.is_kept.then(|| "  kept".to_owned())).collect::<String>()
             );
         }
-        for (from, to) in store.document::<Catalog>(CATALOG)?.unwrap_or_default().windows() {
+        let found = History::read(store)?;
+        let catalog = found.history.catalog;
+        for (from, to) in catalog.windows() {
             println!("  window {} to {}", date(from), date(to));
         }
+        let of_segments = catalog.chains.iter().flat_map(|chain| chain.keys.keys());
+        let keys: BTreeSet<_> =
+            catalog.bases().flat_map(|one| &one.key).chain(of_segments).collect();
+        keys.into_iter().for_each(|key| println!("  archive key {key}"));
+        if let Some(error) = found.unreadable {
+            println!("  the last minutes are not shown: {error}");
+        }
     }
+    Ok(())
+}
+
+fn delete(store: &dyn Store, name: Option<&str>) -> Result {
+    let Selection::Backup(backup) = restore::select(store, name, None)? else { return Ok(()) };
+    let (catalog, manifest) = (History::read(store)?.history.catalog, Manifest::name(&backup.id));
+    store.delete(std::slice::from_ref(&manifest))?;
+    if store.document::<Manifest>(&manifest)?.is_some() {
+        return Reason::StoreUnavailable.fail(format!("the store has not deleted {manifest}"));
+    }
+    let (bases, others): (Vec<_>, Vec<_>) =
+        backup.snapshots().partition(|one| catalog.bases().any(|base| base.id == one.id));
+    store.delete(&others.into_iter().flat_map(Snapshot::part_names).collect::<Vec<_>>())?;
+    println!("deleted backup {}; the archive keeps {} of its snapshots", backup.id, bases.len());
     Ok(())
 }

@@ -21,6 +21,7 @@ pub(crate) enum Reason {
     OutsideWindow,
     SourceLostData,
     SourceUnavailable,
+    StoreFull,
     StoreUnavailable,
     TargetTooSmall,
     UnsupportedData,

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::encryption::Keys;
 use crate::error::{Error, Reason, Result};
 
 const VERSION: u32 = 1;
@@ -26,6 +27,7 @@ pub(crate) const CATALOG: &str = "archive.json";
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const LOG: &str = "log";
+pub(crate) const JOURNAL: &str = "journal";
 
 /// A complete backup. It is written after everything that it names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +37,9 @@ pub(crate) struct Manifest {
     pub(crate) started_ms: i64,
     pub(crate) completed_ms: i64,
     pub(crate) shards: Vec<ShardBackup>,
+    /// Retention does not delete it.
+    #[serde(default)]
+    pub(crate) is_kept: bool,
 }
 
 impl Manifest {
@@ -42,8 +47,12 @@ impl Manifest {
         format!("{BACKUPS}/{id}.json")
     }
 
+    pub(crate) fn snapshots(&self) -> impl Iterator<Item = &Snapshot> {
+        self.shards.iter().map(|shard| &shard.snapshot)
+    }
+
     pub(crate) fn stored_bytes(&self) -> u64 {
-        self.shards.iter().map(|shard| shard.snapshot.stored_bytes).sum()
+        self.snapshots().map(|snapshot| snapshot.stored_bytes).sum()
     }
 }
 
@@ -66,6 +75,9 @@ pub(crate) struct Snapshot {
     pub(crate) stream: String,
     pub(crate) offset: u64,
     pub(crate) mark: LogMark,
+    /// The public key for which its parts are encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) key: Option<String>,
 }
 
 impl Snapshot {
@@ -76,6 +88,11 @@ impl Snapshot {
     pub(crate) fn part_names(&self) -> impl Iterator<Item = String> {
         (0..self.parts).map(|number| self.part(number))
     }
+}
+
+/// The ID of the snapshot to which a part belongs.
+pub(crate) fn snapshot_of(part: &str) -> Option<&str> {
+    Some(part.strip_prefix("snapshots/")?.split_once('/')?.0)
 }
 
 pub(crate) fn segment_name(stream: &str, range: &Range<u64>) -> String {
@@ -103,7 +120,7 @@ fn encoding_error(error: impl std::fmt::Display) -> Error {
     Reason::StoreUnavailable.error(format!("failed to encode an object: {error}"))
 }
 
-/// Compresses a part or a segment.
+/// Compresses and encrypts a part, a segment or a journal entry.
 pub(crate) struct Packer(zstd::Encoder<'static, Vec<u8>>);
 
 impl Packer {
@@ -115,18 +132,25 @@ impl Packer {
         self.0.write_all(bytes).map_err(encoding_error)
     }
 
-    pub(crate) fn finish(self, name: &str) -> Result<Vec<u8>> {
+    pub(crate) fn finish(self, name: &str, keys: &Keys) -> Result<Vec<u8>> {
         let mut bytes = self.0.finish().map_err(encoding_error)?;
         bytes.extend(TRAILER);
         bytes.extend(checksum(name, &bytes).to_be_bytes());
-        Ok(bytes)
+        keys.encrypt(bytes)
     }
 }
 
-pub(crate) fn unpack(name: &str, object: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn pack(name: &str, bytes: &[u8], keys: &Keys) -> Result<Vec<u8>> {
+    let mut packer = Packer::new()?;
+    packer.write(bytes)?;
+    packer.finish(name, keys)
+}
+
+pub(crate) fn unpack(name: &str, object: Vec<u8>, keys: &Keys) -> Result<Vec<u8>> {
+    let object = keys.decrypt(name, object)?.ok_or_else(|| corrupt(name, "it does not decrypt"))?;
     match object.split_last_chunk() {
         Some((bytes, sum)) if checksum(name, bytes) == u128::from_be_bytes(*sum) => {
-            zstd::bulk::decompress(object, OBJECT_BYTES_MAX).map_err(|error| corrupt(name, error))
+            zstd::bulk::decompress(&object, OBJECT_BYTES_MAX).map_err(|error| corrupt(name, error))
         }
         _ => Err(corrupt(name, "wrong checksum")),
     }

@@ -11,12 +11,13 @@
 
 mod agent;
 mod archive;
-mod audit;
 mod backup;
 mod cli;
+mod encryption;
 mod error;
 mod format;
 mod import;
+mod mandate;
 mod meter;
 mod mutant;
 mod net;
@@ -32,8 +33,14 @@ pub use cli::main_with_args;
 /// Runs every parser of this crate on arbitrary bytes, for the fuzzer.
 #[doc(hidden)]
 pub fn parse_anything(bytes: &[u8]) {
-    let _ = format::unpack("name", bytes);
-    let _ = restore::read_file("name", &mut &*bytes, &mut |_| Ok(()));
+    let keys = encryption::Keys::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
+    let _ = format::unpack("name", bytes.to_vec(), &keys);
+    let _ = restore::read_file("name", &mut &*bytes, &keys, &mut |_| Ok(()));
+    let chain = archive::Chain { streams: vec![("a".to_owned(), 0)], ..Default::default() };
+    let mut history = archive::History::default();
+    history.catalog.chains.push(chain);
+    let _ = history.apply_entry(bytes);
+    history.catalog.seal();
     let _ = format::from_document::<format::Manifest>("name", bytes);
     let _ = serde_json::from_slice::<archive::Catalog>(bytes).map(|catalog| catalog.windows());
     let _ = net::topology::parse(&String::from_utf8_lossy(bytes), "host");

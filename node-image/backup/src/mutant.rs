@@ -5,6 +5,8 @@ pub(crate) enum Mutant {
     KeepsMovedKeys,
     CrossesAFork,
     SkipsASegment,
+    TrustsItsClaim,
+    DeletesWithoutProof,
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ mod replay;
 mod select;
 
 pub(crate) use files::{read_file, read_files};
-pub(crate) use select::{Selection, find_cluster, select};
+pub(crate) use select::{Selection, clusters, find_cluster, select};
 
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::value::Value;
@@ -115,12 +115,13 @@ pub(crate) fn restore(
     let mut filter = Filter { sink, slots: SlotSet::new(), now_ms, keys: 0 };
     for piece in &pieces {
         filter.slots = piece.slots.clone();
-        let Some((chain, until_ms)) = piece.replay else {
+        let (Selection::Time(history, _), Some((chain, until_ms))) = (selection, piece.replay)
+        else {
             read_snapshot(store, piece.base, meter, |item| filter.item(item))?;
             continue;
         };
         // Reading the base, replaying and sending count as a third each.
-        let mut scratch = replay::state_at(store, piece, chain, until_ms, meter)?;
+        let mut scratch = replay::state_at(store, history, piece, chain, until_ms, meter)?;
         scratch.libraries().iter().try_for_each(|source| filter.sink.library(source))?;
         let keyspace = scratch.store();
         let share = piece.base.bytes / keyspace.total_len().max(1) as u64;

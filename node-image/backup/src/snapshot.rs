@@ -106,14 +106,15 @@ pub(crate) fn upload(
     part_bytes: usize,
     produce: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result) -> Result,
 ) -> Result<Snapshot> {
-    let (mut packer, mut held) = (Packer::new()?, 0);
+    let (mut packer, mut held, keys) = (Packer::new()?, 0, store.keys()?);
+    snapshot.key = keys.current();
     std::thread::scope(|scope| {
         let (parts, queued) = mpsc::sync_channel::<(String, Vec<u8>)>(0);
         let uploads =
             scope.spawn(|| queued.into_iter().try_for_each(|(name, part)| store.put(&name, part)));
         let mut send = |packer: Packer, bytes: usize| {
             let name = snapshot.part(snapshot.parts);
-            let part = packer.finish(&name)?;
+            let part = packer.finish(&name, &keys)?;
             snapshot.parts += 1;
             snapshot.bytes += bytes as u64;
             snapshot.stored_bytes += part.len() as u64;
@@ -134,7 +135,7 @@ pub(crate) fn upload(
         let produced = produced.and_then(|()| send(packer, held));
         drop(parts);
         let result = joined(uploads).and(produced);
-        if result.as_ref().is_err_and(|error| error.reason == Reason::ClusterUnavailable) {
+        if result.as_ref().is_err_and(|error| error.reason != Reason::StoreUnavailable) {
             // Retention removes what is left.
             let _ = store.delete(&snapshot.part_names().collect::<Vec<_>>());
         }

@@ -2,42 +2,84 @@
 
 mod bucket;
 mod client;
+mod explain;
 
 pub(crate) use bucket::Bucket;
+pub(crate) use object_store::UpdateVersion as Version;
 
 use std::collections::VecDeque;
 
 use serde::de::DeserializeOwned;
 
+use crate::encryption::Keys;
 use crate::error::{Reason, Result};
 use crate::format::{self, BACKUPS, Manifest};
 
+/// The number of names that one request lists or deletes.
+pub(crate) const PAGE: usize = 1000;
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Listed {
+    pub(crate) name: String,
+    pub(crate) modified_ms: i64,
+}
+
 pub(crate) trait Store: Send + Sync {
     fn put(&self, name: &str, bytes: Vec<u8>) -> Result;
+    /// Writes an object if it has the expected version, or for `None` if it does not exist. Returns
+    /// the new version, or `None` if the condition fails. Not every store checks it atomically.
+    fn replace(
+        &self,
+        name: &str,
+        bytes: Vec<u8>,
+        expected: Option<&Version>,
+    ) -> Result<Option<Version>>;
+    /// `None` is no proof: a proxy may have answered 404 in place of the store.
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>>;
-    /// Visits the name and the modification time of each object below a directory, in any order.
-    fn list(&self, directory: &str, visit: &mut dyn FnMut(&str, i64)) -> Result;
+    fn version(&self, name: &str) -> Result<Option<Version>>;
+    /// The first `limit` objects below a directory whose names are greater than `after`, in order.
+    fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<Listed>>;
+    /// It is no error if an object is not found.
     fn delete(&self, names: &[String]) -> Result;
+    /// The keys as they are now.
+    fn keys(&self) -> Result<Keys>;
 }
 
 impl dyn Store + '_ {
+    /// `None` only if a listing confirms that the object does not exist.
+    fn fetch(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        if let Some(object) = self.get(name)? {
+            return Ok(Some(object));
+        }
+        let directory = name.rsplit_once('/').map_or("", |(directory, _)| directory);
+        let before = name.strip_suffix(|_| true).unwrap_or_default();
+        if self.list(directory, before, 1)?.iter().any(|next| next.name == name) {
+            return Reason::StoreUnavailable
+                .fail(format!("the store lists {name}, but answers that it does not exist"));
+        }
+        Ok(None)
+    }
+
     pub(crate) fn document<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        self.get(name)?.map(|object| format::from_document(name, &object)).transpose()
+        self.fetch(name)?.map(|object| format::from_document(name, &object)).transpose()
     }
 
-    pub(crate) fn backup_ids(&self) -> Result<Vec<String>> {
-        let mut ids = Vec::new();
-        self.list(BACKUPS, &mut |name, _| {
-            let id = name.strip_prefix("backups/").and_then(|name| name.strip_suffix(".json"));
-            ids.extend(id.map(str::to_owned));
-        })?;
-        Ok(ids)
+    /// The ID of each backup, and the time at which its manifest was written.
+    pub(crate) fn backup_ids(&self) -> Result<Vec<(String, i64)>> {
+        let id = |Listed { name, modified_ms }| {
+            Some((name.strip_prefix("backups/")?.strip_suffix(".json")?.to_owned(), modified_ms))
+        };
+        Ok(self.list(BACKUPS, "", usize::MAX)?.into_iter().filter_map(id).collect())
     }
 
-    /// The backups with these IDs, oldest first.
-    pub(crate) fn manifests(&self, ids: &[String]) -> Result<Vec<Manifest>> {
-        let found = ids.iter().filter_map(|id| self.document(&Manifest::name(id)).transpose());
-        let mut all: Vec<Manifest> = found.collect::<Result<_>>()?;
+    /// Those of these backups that exist, oldest first.
+    pub(crate) fn manifests<'a>(
+        &self,
+        ids: impl IntoIterator<Item = &'a String>,
+    ) -> Result<Vec<Manifest>> {
+        let mut all: Vec<Manifest> = Vec::new();
+        let read = |id: &String| self.document::<Manifest>(&Manifest::name(id));
+        in_parallel(ids, read, |found| found.map(|found| all.extend(found)).map(|()| true))?;
         all.sort_by_key(|manifest| manifest.started_ms);
         Ok(all)
     }
@@ -48,8 +90,9 @@ impl dyn Store + '_ {
         names: impl Iterator<Item = String>,
         mut wants_more: impl FnMut(&[u8]) -> Result<bool>,
     ) -> Result {
-        let read = |name: String| match self.get(&name)? {
-            Some(object) => format::unpack(&name, &object),
+        let keys = self.keys()?;
+        let read = |name: String| match self.fetch(&name)? {
+            Some(object) => format::unpack(&name, object, &keys),
             None => Reason::MissingObject
                 .fail(format!("the object {name} is missing; use another backup")),
         };

@@ -6,11 +6,11 @@ use std::thread::{ScopedJoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use super::Agent;
-use crate::archive::Archive;
 use crate::archive::follow::Follower;
-use crate::error::lock;
+use crate::archive::{Archive, Catalog, Offer, Urgency};
+use crate::error::{Reason, lock};
 use crate::format::OBJECT_BYTES_MAX;
-use crate::meter::now_ms;
+use crate::meter::{date, now_ms};
 use crate::net::topology::Shard;
 use crate::snapshot;
 use crate::store::Store;
@@ -21,6 +21,12 @@ const TOPOLOGY_INTERVAL: Duration = Duration::from_millis(200);
 /// Bounds the stream that a restore replays. A daily backup makes further bases unnecessary.
 const BASE_AGE_MS_MAX: i64 = 25 * 3_600_000;
 const BASES_AT_ONCE: usize = 2;
+/// Each attempt fills the store, and so holds up the streams.
+const FULL_RETRY: Duration = Duration::from_secs(60);
+/// The pod's grace period is 30 seconds.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
+/// When a cluster is deleted, its nodes begin to shut down within this time of the agent.
+const FINISH_DELAY: Duration = Duration::from_secs(3);
 
 struct Archiver<'a> {
     agent: &'a Agent,
@@ -39,7 +45,9 @@ pub(super) fn run(agent: &Agent, store: &dyn Store, archive: &Archive) {
         loop {
             followers.retain(|_, thread| !thread.is_finished());
             bases.retain(|_, thread| !thread.is_finished());
-            for shard in agent.note("nodes", agent.nodes.shards()).unwrap_or_default() {
+            // An agent that was replaced leaves the nodes alone.
+            let shards = archive.is_owner().then(|| agent.note("nodes", agent.nodes.shards()));
+            for shard in shards.flatten().unwrap_or_default() {
                 let may_start = bases.len() < BASES_AT_ONCE || shard.slots.is_empty();
                 if !followers.contains_key(&shard.id) {
                     followers
@@ -54,17 +62,54 @@ pub(super) fn run(agent: &Agent, store: &dyn Store, archive: &Archive) {
     });
 }
 
+/// Archives every write up to now. If shards are shutting down, it also waits for their last ones.
+pub(super) fn finish(agent: &Agent, store: &dyn Store, archive: &Archive) {
+    tracing::info!("Finishing the archive.");
+    let (started, asked_ms) = (Instant::now(), now_ms());
+    let (mut last_ms, mut advanced) = (0, started);
+    // A primary writes a mark every second, so after this time without one, no more will come.
+    while started.elapsed() < FINISH_TIMEOUT && advanced.elapsed() < FINISH_DELAY {
+        let catalog = archive.with_catalog(|catalog| catalog.clone());
+        if catalog.last_ms() > last_ms {
+            (last_ms, advanced) = (catalog.last_ms(), Instant::now());
+        }
+        let is_done = if catalog.is_stopping() {
+            catalog.has_stopped()
+        } else {
+            started.elapsed() > FINISH_DELAY && catalog.end_ms() > Some(asked_ms)
+        };
+        if is_done {
+            break;
+        }
+        sleep(Duration::from_millis(50));
+    }
+    archive.with_catalog(Catalog::seal);
+    while archive.is_owner()
+        && !publish(agent, store, archive, Urgency::Checkpoint)
+        && started.elapsed() < FINISH_TIMEOUT
+    {
+        sleep(Duration::from_secs(1));
+    }
+    if let Some((_, end_ms)) = archive.offer().windows.pop() {
+        tracing::info!("The archive ends at {}.", date(end_ms));
+    }
+}
+
+/// False after an error.
+fn publish(agent: &Agent, store: &dyn Store, archive: &Archive, urgency: Urgency) -> bool {
+    let is_stored = agent.note("upload", archive.publish(store, agent.now(), urgency)).is_some();
+    let Offer { windows, archived_ms } = archive.offer();
+    let mut state = lock(&agent.state);
+    (state.windows, state.archived_ms) = (windows, archived_ms);
+    is_stored
+}
+
 impl Archiver<'_> {
     fn publish(&self) {
         loop {
             let started = Instant::now();
-            match self
-                .agent
-                .note("upload", self.archive.publish(self.store))
-                .map(|all| all.windows())
-            {
-                Some(windows) => lock(&self.agent.state).windows = windows,
-                None => sleep(Duration::from_secs(1)),
+            if !publish(self.agent, self.store, self.archive, Urgency::IfDue) {
+                sleep(Duration::from_secs(1));
             }
             while started.elapsed() < PUBLISH_INTERVAL
                 && self.archive.pending_bytes() < OBJECT_BYTES_MAX
@@ -84,24 +129,19 @@ impl Archiver<'_> {
 
     fn needs_base(&self, shard: &Shard) -> bool {
         let Some(stream) = lock(&self.streams).get(&shard.id).cloned() else { return false };
-        let is_due = self.archive.with_catalog(|catalog| {
-            let newest = catalog.open_chain(&stream).map(|chain| chain.usable_bases().next_back());
-            newest.is_some_and(|base| {
-                base.is_none_or(|base| now_ms() - base.mark.time_ms > BASE_AGE_MS_MAX)
-            })
-        });
-        is_due && !lock(&self.agent.state).failures.contains_key("upload")
+        let Ok(key) = self.store.keys().map(|keys| keys.current()) else { return false };
+        self.archive.needs_base(&stream, now_ms() - BASE_AGE_MS_MAX, key.as_deref())
+            && !lock(&self.agent.state).failures.contains_key("upload")
     }
 
     fn take_base(&self, shard: &Shard) {
         let started = Instant::now();
-        match self
-            .agent
-            .note("base", snapshot::take(&self.agent.nodes, shard, self.store, |_, _| {}))
-        {
-            Some(base) => self.archive.with_catalog(|catalog| catalog.add_base(&base)),
+        let upload = || snapshot::take(&self.agent.nodes, shard, self.store, |_, _| {});
+        let result = self.archive.add_base(upload);
+        let is_full = result.as_ref().is_err_and(|error| error.reason == Reason::StoreFull);
+        if self.agent.note("base", result).is_none() {
             // A node spends at most half of its time on snapshots that fail.
-            None => sleep(started.elapsed()),
+            sleep(started.elapsed().max(if is_full { FULL_RETRY } else { Duration::ZERO }));
         }
     }
 }

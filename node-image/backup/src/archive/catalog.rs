@@ -1,16 +1,20 @@
 //! All chains of a cluster: which times they can restore, and from where each slot comes. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_wire::log_mark::Position;
 use holdfast_wire::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 
 use super::Chain;
+use super::chain::next_second;
 use crate::format::Snapshot;
 
 /// A slot that no shard has at the target time comes from one that claims it within this time.
 const CLAIM_MS_MAX: i64 = 1000;
+/// A shard that has stopped earlier than this before the others may have a primary that the agent
+/// could not reach.
+const STOP_MS_MAX: i64 = 15 * 60_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
@@ -18,6 +22,15 @@ pub(crate) struct Catalog {
     /// The IDs of the snapshots of backups whose verification has failed.
     #[serde(default)]
     pub(crate) corrupt: BTreeSet<String>,
+    /// The IDs of the backups that are being deleted.
+    #[serde(default)]
+    pub(crate) expired: BTreeSet<String>,
+    /// The agent that may write the archive. A later owner is a greater string.
+    #[serde(default)]
+    pub(crate) owner: String,
+    /// The name of the last journal entry that the segments replace.
+    #[serde(default)]
+    pub(crate) journaled: String,
 }
 
 /// Slots to take from a snapshot, or from the state that a chain reaches from it at some time.
@@ -55,24 +68,104 @@ impl Catalog {
         self.chains.iter_mut().for_each(|chain| chain.add_base(base));
     }
 
+    /// Records that a segment is encrypted for this key.
+    pub(super) fn add_key(&mut self, stream: &str, end: u64, key: &str) {
+        for chain in &mut self.chains {
+            if chain.streams.iter().any(|(own, _)| own == stream) {
+                let until = chain.keys.entry(key.to_owned()).or_default();
+                *until = end.max(*until);
+            }
+        }
+    }
+
+    pub(crate) fn bases(&self) -> impl Iterator<Item = &Snapshot> {
+        self.chains.iter().flat_map(|chain| &chain.bases)
+    }
+
+    /// By stream, the offset up to which it is archived.
+    pub(super) fn ends(&self) -> BTreeMap<String, u64> {
+        let ends = self.chains.iter().flat_map(|chain| {
+            chain.ranges().map(|(stream, range)| (stream.to_owned(), range.end.min(chain.end)))
+        });
+        ends.collect()
+    }
+
+    /// The time of the newest mark.
+    pub(crate) fn last_ms(&self) -> i64 {
+        self.chains.iter().map(Chain::last_ms).max().unwrap_or(0)
+    }
+
+    /// The newest second that can be restored.
+    pub(crate) fn end_ms(&self) -> Option<i64> {
+        self.windows().pop().map(|(_, end_ms)| end_ms)
+    }
+
+    /// The indexes of the chains that have the newest mark for some slot.
+    fn newest(&self) -> Vec<usize> {
+        let mut indexes: Vec<usize> = (0..self.chains.len()).collect();
+        indexes.sort_by_key(|index| std::cmp::Reverse(self.chains[*index].last_ms()));
+        let mut missing = SlotSet::full();
+        indexes.retain(|index| {
+            let Some(mark) = self.chains[*index].changes.last() else { return false };
+            let is_newest = mark.slots.intersects(&missing);
+            missing = missing.difference(&mark.slots);
+            is_newest
+        });
+        indexes
+    }
+
+    /// Whether every shard has shut down.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.newest().into_iter().all(|index| self.chains[index].is_final)
+    }
+
+    /// Whether some shard has shut down.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.newest().into_iter().any(|index| self.chains[index].is_final)
+    }
+
+    /// Lets the last state of each shard that has shut down hold until the others end. Shards stop
+    /// at different times, and each within a second that would otherwise never be complete.
+    pub(crate) fn seal(&mut self) {
+        let newest = self.newest();
+        let running = newest.iter().map(|index| &self.chains[*index]).filter(|one| !one.is_final);
+        let until_ms = running.map(Chain::last_ms).min().unwrap_or(next_second(self.last_ms()));
+        for index in newest {
+            let chain = &mut self.chains[index];
+            let stop = (chain.last_ms(), until_ms);
+            if chain.is_final && (1..=STOP_MS_MAX).contains(&until_ms.saturating_sub(stop.0)) {
+                chain.stops.retain(|other| other.0 != stop.0 || other.1 > until_ms);
+                chain.stops.push(stop);
+            }
+        }
+    }
+
     /// Exactly one source for each slot at this time, or `None`.
     pub(crate) fn plan(&self, at_ms: i64) -> Option<Vec<Piece<'_>>> {
         let (mut owners, mut claims) = (Vec::new(), Vec::new());
         for chain in self.chains.iter().rev() {
             let (before, after) = chain.changes_around(at_ms);
-            owners.extend(before.last().map(|mark| (chain, mark, at_ms)));
-            let soon =
-                after.iter().take_while(|mark| mark.time_ms < at_ms.saturating_add(CLAIM_MS_MAX));
-            claims.extend(soon.map(|mark| (chain, mark, mark.time_ms)));
+            let mut previous = before.last().or(chain.bases.first().map(|base| &base.mark));
+            if let Some(mark) = previous.filter(|mark| mark.time_ms < at_ms) {
+                owners.push((chain, mark.epoch, mark.slots.clone(), chain.time_for(at_ms)));
+            }
+            // The slots that the shard had already would come with writes from after `at_ms`.
+            let end_ms = at_ms.saturating_add(CLAIM_MS_MAX);
+            for mark in after.iter().take_while(|mark| mark.time_ms < end_ms) {
+                if let Some(previous) = previous.replace(mark) {
+                    let gained = mark.slots.difference(&previous.slots);
+                    claims.push((chain, mark.epoch, gained, mark.time_ms));
+                }
+            }
         }
-        owners.sort_by_key(|(_, mark, _)| std::cmp::Reverse(mark.epoch));
-        claims.sort_by_key(|(_, mark, _)| mark.time_ms);
+        owners.sort_by_key(|(_, epoch, ..)| std::cmp::Reverse(*epoch));
+        claims.sort_by_key(|(.., time_ms)| *time_ms);
         let (mut missing, mut pieces) = (SlotSet::full(), Vec::new());
-        for (chain, mark, until_ms) in owners.into_iter().chain(claims) {
-            if chain.covers(until_ms) && mark.slots.intersects(&missing) {
+        for (chain, _, slots, until_ms) in owners.into_iter().chain(claims) {
+            if chain.covers(until_ms) && slots.intersects(&missing) {
                 // If this chain is damaged, the next one would give the slots as of another time.
                 let base = chain.base_for(until_ms)?;
-                let slots = mark.slots.intersection(&missing);
+                let slots = slots.intersection(&missing);
                 missing = missing.difference(&slots);
                 pieces.push(Piece { slots, base, replay: Some((chain, until_ms)) });
             }
@@ -86,13 +179,14 @@ impl Catalog {
         for chain in &self.chains {
             events.extend(chain.changes.iter().map(|mark| mark.time_ms));
             events.extend(chain.usable_bases().next().map(|base| base.mark.time_ms));
-            events.extend(chain.unmarked.iter().flat_map(|(from, to)| [*from, *to]));
+            events.extend(
+                chain.unmarked.iter().chain(&chain.stops).flat_map(|(from, to)| [*from, *to]),
+            );
             events.extend(chain.bases.first().map(|base| base.mark.time_ms));
             events.push(chain.last_ms());
         }
         // Whether there is a plan changes only in the second of an event or in the next.
-        let around =
-            |at_ms: i64| [0, 1].map(|more| (at_ms.max(0) / 1000 + more).saturating_mul(1000));
+        let around = |at_ms: i64| [next_second(at_ms) - 1000, next_second(at_ms)];
         let (mut windows, mut start) = (Vec::new(), None);
         for at_ms in events.into_iter().flat_map(around).collect::<BTreeSet<_>>() {
             if self.plan(at_ms).is_some() {
@@ -111,7 +205,7 @@ impl Catalog {
             let has_data =
                 !chain.bases.is_empty() && chain.changes.iter().any(|mark| !mark.slots.is_empty());
             let is_new = chain.recent.is_empty() && !chain.is_closed;
-            is_new || chain.last_ms() >= if has_data { cutoff_ms } else { idle_ms }
+            is_new || chain.last_ms() >= if has_data { chain.time_for(cutoff_ms) } else { idle_ms }
         });
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Its state at time T is that just before its first mark with a time of T or later.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use holdfast_wire::log_mark::LogMark;
@@ -18,6 +18,11 @@ use crate::format::Snapshot;
 /// A fork can discard only so many marks. An older one means that the shard has lost data, as in a
 /// restart from an old snapshot, and then the archive has the only copy.
 const RECENT_MARKS: usize = 8;
+
+/// The first whole second after a time.
+pub(super) fn next_second(at_ms: i64) -> i64 {
+    (at_ms.max(0) / 1000 + 1).saturating_mul(1000)
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -37,6 +42,15 @@ pub(crate) struct Chain {
     pub(crate) recent: Vec<(u64, i64)>,
     /// It cannot be continued.
     pub(crate) is_closed: bool,
+    /// The last mark is that of a shutdown.
+    #[serde(default)]
+    pub(crate) is_final: bool,
+    /// The time of a final mark, and a later one up to which the shard had no writes.
+    #[serde(default)]
+    pub(crate) stops: Vec<(i64, i64)>,
+    /// By public key, the offset up to which segments are encrypted for it.
+    #[serde(default)]
+    pub(crate) keys: BTreeMap<String, u64>,
 }
 
 impl Chain {
@@ -60,6 +74,8 @@ impl Chain {
         {
             self.changes.push(mark.clone());
         }
+        self.is_final = mark.is_final;
+        self.stops.retain(|(_, until_ms)| *until_ms <= mark.time_ms);
         self.recent.push((offset, mark.time_ms));
         self.recent.drain(..self.recent.len().saturating_sub(RECENT_MARKS));
         true
@@ -74,6 +90,8 @@ impl Chain {
         let last_ms = self.last_ms();
         self.changes.retain(|mark| mark.time_ms <= last_ms);
         self.unmarked.retain(|(_, until_ms)| *until_ms <= last_ms);
+        self.stops.retain(|(from_ms, _)| *from_ms <= last_ms);
+        self.is_final = false;
         self.bases.retain(|base| base.offset <= offset);
         self.end = self.end.min(offset);
         self.streams.retain(|(_, start)| *start <= offset);
@@ -102,6 +120,12 @@ impl Chain {
         self.bases.iter().filter(|base| !self.unusable.contains(&base.id))
     }
 
+    /// The time of the final mark if the shard was stopped at `at_ms`, and otherwise `at_ms`.
+    pub(super) fn time_for(&self, at_ms: i64) -> i64 {
+        let stop = self.stops.iter().find(|(from, to)| *from < at_ms && at_ms <= *to);
+        stop.map_or(at_ms, |(from_ms, _)| *from_ms)
+    }
+
     /// True if the state at this time was archived, even if the store has lost a part since.
     pub(super) fn covers(&self, at_ms: i64) -> bool {
         let is_unmarked = self.unmarked.iter().any(|(from, to)| *from < at_ms && at_ms <= *to);
@@ -121,6 +145,7 @@ impl Chain {
 
     /// Forgets what no time from `cutoff_ms` on needs.
     pub(super) fn trim(&mut self, cutoff_ms: i64) {
+        let cutoff_ms = self.time_for(cutoff_ms);
         let suffices =
             |base: &Snapshot| base.mark.time_ms < cutoff_ms && !self.unusable.contains(&base.id);
         let Some(first) = self.bases.iter().rposition(suffices) else {
@@ -131,6 +156,8 @@ impl Chain {
         self.bases.drain(..first);
         self.changes.drain(..self.changes_around(time_ms).0.len().saturating_sub(1));
         self.unmarked.retain(|(_, until_ms)| *until_ms > time_ms);
+        self.stops.retain(|(from_ms, _)| *from_ms > time_ms);
+        self.keys.retain(|_, end| *end > offset);
         self.streams.drain(..self.ranges().take_while(|(_, range)| range.end <= offset).count());
         if let Some((_, start)) = self.streams.first_mut() {
             *start = offset;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Archive, mark_in};
+use super::{Archive, Chunk};
 use crate::error::Result;
 use crate::net::topology::Shard;
 use crate::net::{Connection, Nodes, Requests};
@@ -25,7 +25,8 @@ impl Follower {
         let (mut node, position) = nodes.primary(shard)?;
         node.set_timeout(SILENCE)?;
         node.call(&["REPLCONF", "holdfast-observer", "1", "capa", "psync2"])?;
-        let offset = archive.with_catalog(|catalog| catalog.attach(&position, &shard.slots));
+        let offset = archive.attach(&position, &shard.slots);
+        let offset = offset.ok_or_else(|| node.error("the archive is not open for writing"))?;
         let stream = position.stream;
         node.send(&["PSYNC", &stream, &(offset + 1).to_string()])?;
         let line = node.line()?;
@@ -46,27 +47,30 @@ impl Follower {
     pub(crate) fn run(mut self, archive: &Archive) -> Result {
         let (mut requests, mut acked) = (Requests::default(), Instant::now());
         loop {
-            let (mut bytes, mut marks) = (Vec::new(), Vec::new());
-            requests.feed(self.node.take(), |args, raw| {
-                bytes.extend_from_slice(raw);
-                marks.extend(mark_in(args)?.map(|mark| (self.offset + bytes.len() as u64, mark)));
-                Ok(())
-            })?;
-            if !archive.append(&self.stream, self.offset, &bytes, &marks) {
+            let chunk = Chunk::read(&mut requests, self.node.take())?;
+            if !archive.append(&self.stream, self.offset, &chunk) {
                 return Ok(());
             }
-            self.offset += bytes.len() as u64;
+            self.offset += chunk.bytes.len() as u64;
             if acked.elapsed() > Duration::from_millis(500) {
-                self.node.send(&["REPLCONF", "ACK", &self.offset.to_string()])?;
-                acked = Instant::now();
+                acked = self.acknowledge()?;
             }
             while archive.pending_bytes() > PENDING_BYTES_MAX {
                 std::thread::sleep(READ_INTERVAL);
             }
             if !self.node.poll()? {
                 std::thread::sleep(READ_INTERVAL);
-                self.node.fill()?;
+                if !self.node.poll()? {
+                    // A primary that shuts down or steps down waits for this.
+                    acked = self.acknowledge()?;
+                    self.node.fill()?;
+                }
             }
         }
+    }
+
+    fn acknowledge(&mut self) -> Result<Instant> {
+        self.node.send(&["REPLCONF", "ACK", &self.offset.to_string()])?;
+        Ok(Instant::now())
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the RDB files of an import, which may be compressed. The content decides, not the name.
+//! Reads the RDB files of an import, which may be compressed and encrypted. The content decides,
+//! not the name.
 
 use std::io::{self, Read};
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -8,17 +9,18 @@ use holdfast_store::rdb::Item;
 use holdfast_wire::slot::SlotSet;
 
 use super::{Filter, Rdb};
+use crate::encryption::{self, Keys};
 use crate::error::{Error, Reason, Result};
 use crate::format::OBJECT_BYTES_MAX;
 use crate::meter::Meter;
-use crate::store::{Bucket, in_parallel};
+use crate::store::{Bucket, Store as _, in_parallel};
 use crate::target::Sink;
 
 /// Enough to recognize a tar archive.
 const HEAD_BYTES: u64 = 512;
 const CHUNK_BYTES: u64 = 128 << 10;
-/// An upload may have compressed a compressed file again.
-const LAYERS_MAX: usize = 2;
+/// An upload may have encrypted a compressed file, and compressed it again.
+const LAYERS_MAX: usize = 3;
 
 /// Returns the number of keys.
 pub(crate) fn read_files(
@@ -42,7 +44,7 @@ pub(crate) fn read_files(
                 in_parallel(starts, read, |part| Ok(sender.send(part).is_ok()))
             });
             let mut download = Download { parts, part: io::Cursor::default(), meter };
-            read_file(path, &mut download, &mut |item| filter.item(item))
+            read_file(path, &mut download, &bucket.keys()?, &mut |item| filter.item(item))
         })?;
     }
     Ok(filter.keys)
@@ -52,6 +54,7 @@ pub(crate) fn read_files(
 pub(crate) fn read_file(
     path: &str,
     input: &mut dyn Read,
+    keys: &Keys,
     visit: &mut dyn FnMut(Item) -> Result,
 ) -> Result {
     let mut input: Box<dyn Read + '_> = Box::new(input);
@@ -62,6 +65,9 @@ pub(crate) fn read_file(
         input = match format {
             Format::Gzip => Box::new(MultiGzDecoder::new(whole)),
             Format::Zstd => Box::new(zstd::Decoder::new(whole).map_err(|e| failure(path, e))?),
+            Format::Age => Box::new(keys.open(path, whole)?.ok_or_else(|| {
+                Reason::CorruptObject.error(format!("{path} has an invalid age header"))
+            })?),
             Format::Refused(why) => return Reason::UnsupportedData.fail(format!("{path} {why}")),
             Format::Rdb | Format::Unknown => return read_snapshots(path, whole, visit),
         };
@@ -105,6 +111,7 @@ enum Format {
     Rdb,
     Gzip,
     Zstd,
+    Age,
     /// What the file is, and the remedy.
     Refused(&'static str),
     Unknown,
@@ -119,6 +126,7 @@ impl Format {
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
                 return Self::Zstd;
             }
+            _ if starts(encryption::MAGIC) => return Self::Age,
             _ if starts(b"REDIS0") || starts(b"VALKEY") => return Self::Rdb,
             _ if head.get(257..262) == Some(b"ustar") => {
                 "is a tar archive; extract it and list the RDB files in paths"
@@ -206,13 +214,17 @@ mod tests {
         zstd::encode_all(bytes, 1).unwrap()
     }
 
-    fn keys(mut input: impl Read) -> Result<usize> {
+    fn keys(input: impl Read) -> Result<usize> {
+        keys_with(input, &Keys::default())
+    }
+
+    fn keys_with(mut input: impl Read, secret: &Keys) -> Result<usize> {
         let mut keys = 0;
         let mut count = |item| {
             keys += usize::from(matches!(item, Item::Entry { .. }));
             Ok(())
         };
-        read_file("export", &mut input, &mut count).map(|()| keys)
+        read_file("export", &mut input, secret, &mut count).map(|()| keys)
     }
 
     #[test]
@@ -237,6 +249,15 @@ mod tests {
     }
 
     #[test]
+    fn an_encrypted_file_needs_its_key() {
+        use age::secrecy::ExposeSecret as _;
+        let key = Keys::parse(age::pq::Identity::generate().to_string().expose_secret()).unwrap();
+        let file = key.encrypt(gzip(&snapshot())).unwrap();
+        assert_eq!(keys_with(&file[..], &key), Ok(KEYS));
+        assert_eq!(keys(&file[..]).unwrap_err().reason, Reason::AccessDenied);
+    }
+
+    #[test]
     fn another_format_is_refused_by_its_name() {
         let tar = [&b"dump.rdb"[..], &[0; 249], b"ustar", &[0; 250], &snapshot()].concat();
         let command = b"*1\r\n$8\r\nFLUSHALL\r\n";
@@ -250,7 +271,7 @@ mod tests {
             (&[&snapshot()[..], command].concat(), "AOF"),
             (b"file appendonly.aof.1.base.rdb seq 1 type b\n", "AOF"),
             (b"", "empty"),
-            (&gzip(&gzip(&gzip(b"x"))), "several times"),
+            (&gzip(&gzip(&gzip(&gzip(b"x")))), "several times"),
         ] {
             let error = keys(file).unwrap_err();
             assert!(

@@ -5,9 +5,9 @@ use std::ops::Range;
 use holdfast_store::rdb::Item;
 
 use super::read_snapshot;
-use crate::archive::{Chain, Piece, mark_in};
+use crate::archive::{Chain, History, Piece, mark_in};
 use crate::error::{Reason, Result};
-use crate::format::{LOG, Snapshot, parse_segment_name, segment_name};
+use crate::format::{LOG, OBJECT_BYTES_MAX, Snapshot, parse_segment_name, segment_name};
 use crate::meter::{Meter, date};
 use crate::mutant::Mutant;
 use crate::net::Requests;
@@ -23,16 +23,13 @@ type Slice = (String, Range<usize>);
 fn slices(store: &dyn Store, chain: &Chain, mut offset: u64) -> Result<Vec<Slice>> {
     let mut slices = Vec::new();
     for (stream, range) in chain.ranges() {
-        let (end, mut segments) = (range.end.min(chain.end), Vec::new());
+        let end = range.end.min(chain.end);
         if offset < range.start || offset >= end {
             continue;
         }
-        store.list(&format!("{LOG}/{stream}"), &mut |name, _| {
-            segments.extend(
-                parse_segment_name(name).map(|(_, one)| one).filter(|one| one.end > offset),
-            );
-        })?;
-        segments.sort_by_key(|segment| (segment.start, segment.end));
+        let after = segment_name(stream, &(offset.saturating_sub(OBJECT_BYTES_MAX as u64)..0));
+        let listed = store.list(&format!("{LOG}/{stream}"), &after, usize::MAX)?;
+        let segments = listed.iter().filter_map(|one| Some(parse_segment_name(&one.name)?.1));
         for segment in segments {
             if segment.contains(&offset) && offset < end {
                 let used = if Mutant::CrossesAFork.is_active() {
@@ -92,6 +89,7 @@ fn load_base<'a>(
 
 pub(super) fn state_at(
     store: &dyn Store,
+    history: &History,
     piece: &Piece<'_>,
     chain: &Chain,
     until_ms: i64,
@@ -101,12 +99,9 @@ pub(super) fn state_at(
     let slices = slices(store, chain, base.offset)?;
 
     let (mut requests, mut last, mut stop) = (Requests::default(), base.mark.clone(), None);
-    let (mut rest, mut offset) = (slices.iter().cloned(), base.offset);
     let share = base.bytes as f64 / (until_ms - base.mark.time_ms) as f64;
-    store.read_each(slices.iter().map(|(name, _)| name.clone()), |bytes| {
-        let ((name, range), before_ms) = (rest.next().unwrap_or_default(), last.time_ms);
-        let bytes =
-            bytes.get(range).ok_or(Reason::CorruptObject.error(format!("{name} is too short")))?;
+    let mut replay = |bytes: &[u8]| {
+        let before_ms = last.time_ms;
         requests.feed(bytes, |args, _| {
             match mark_in(args)? {
                 _ if stop.is_some() => {}
@@ -116,10 +111,25 @@ pub(super) fn state_at(
             }
             Ok(())
         })?;
-        offset += bytes.len() as u64;
         meter.add((share * (last.time_ms - before_ms) as f64) as u64, bytes.len() as u64);
         Ok(stop.is_none())
+    };
+    let (mut rest, mut offset, mut wants_more) = (slices.iter().cloned(), base.offset, true);
+    store.read_each(slices.iter().map(|(name, _)| name.clone()), |bytes| {
+        let (name, range) = rest.next().unwrap_or_default();
+        let bytes =
+            bytes.get(range).ok_or(Reason::CorruptObject.error(format!("{name} is too short")))?;
+        offset += bytes.len() as u64;
+        wants_more = replay(bytes)?;
+        Ok(wants_more)
     })?;
+    let (stream, range) = chain.ranges().last().unwrap_or_default();
+    for one in history.tail.iter().filter(|one| one.stream == stream) {
+        if wants_more && offset >= range.start && (one.start..one.end()).contains(&offset) {
+            wants_more = replay(&one.bytes[(offset - one.start) as usize..])?;
+            offset = one.end();
+        }
+    }
     let remedy =
         format!("choose a targetTime up to {}, or after a later backup", date(last.time_ms));
     let Some(stop) = stop else {

@@ -2,18 +2,18 @@
 
 use std::fmt;
 
-use holdfast_wire::backup_agent::RecoveryJob;
+use holdfast_wire::backup_agent::{Location, RecoveryJob};
 use holdfast_wire::slot::{SLOTS, SlotSet};
 
-use crate::archive::{Catalog, Piece};
+use crate::archive::{History, Piece};
 use crate::error::{Reason, Result};
-use crate::format::{CATALOG, Manifest, ShardBackup};
+use crate::format::{Manifest, SNAPSHOTS, ShardBackup};
 use crate::meter::date;
 use crate::store::{Bucket, Store};
 
 pub(crate) enum Selection {
     Backup(Manifest),
-    Time(Catalog, i64),
+    Time(History, i64),
 }
 
 impl fmt::Display for Selection {
@@ -42,7 +42,7 @@ impl Selection {
                 };
                 Ok(shards.iter().map(piece).collect())
             }
-            Self::Time(catalog, at_ms) => catalog.plan(*at_ms).ok_or_else(|| {
+            Self::Time(History { catalog, .. }, at_ms) => catalog.plan(*at_ms).ok_or_else(|| {
                 let mut windows = catalog.windows();
                 windows.sort_by_key(|(from, to)| from.abs_diff(*at_ms).min(to.abs_diff(*at_ms)));
                 let windows =
@@ -62,24 +62,93 @@ fn listed(items: impl IntoIterator<Item = String>) -> String {
     if items.is_empty() { "(none)".to_owned() } else { items.join(", ") }
 }
 
-/// The store within the one directory, `NAME.NAMESPACE.ID`, that the job means.
+/// The directories of clusters in a store, `NAME.NAMESPACE.ID`. It is an error if there is none.
+pub(crate) fn clusters(location: &Location) -> Result<Vec<String>> {
+    let (all, url) = (Bucket::new(location)?.directories()?, &location.url);
+    let (clusters, others): (Vec<_>, _) =
+        all.into_iter().partition(|directory| directory.split('.').count() == 3);
+    if !clusters.is_empty() {
+        return Ok(clusters);
+    }
+    let is_inside = others.iter().any(|directory| directory == SNAPSHOTS);
+    Reason::BackupNotFound.fail(if is_inside {
+        format!("{url} is the directory of one cluster; leave out the last part of the URL")
+    } else {
+        let others = listed(others);
+        format!("{url} has no backups; use the URL of backup.destination. It contains: {others}")
+    })
+}
+
+/// The store within the one directory that the job means.
 pub(crate) fn find_cluster(job: &RecoveryJob) -> Result<Bucket> {
-    let bucket = Bucket::new(&job.location)?;
-    let mut all = bucket.directories()?;
-    all.retain(|directory| directory.split('.').count() == 3);
+    let (all, url) = (clusters(&job.location)?, &job.location.url);
+    let open = |directory: &str| Ok(Bucket::new(&job.location)?.within(directory));
     let start = job.cluster.as_ref().map(|name| format!("{name}.")).unwrap_or_default();
-    let found: Vec<String> =
-        all.iter().filter(|one| format!("{one}.").starts_with(&start)).cloned().collect();
-    let url = &job.location.url;
+    let found: Vec<&String> =
+        all.iter().filter(|one| format!("{one}.").starts_with(&start)).collect();
+    let name = |directory: &'_ str| directory.rsplit_once('.').unwrap_or_default().0.to_owned();
     match found.as_slice() {
-        [directory] => Ok(bucket.within(directory)),
+        [directory] => open(directory),
         [] => Reason::BackupNotFound.fail(format!(
             "{url} has no backups of that cluster; its clusters are: {}",
             listed(all)
         )),
-        _ => Reason::BackupNotFound
-            .fail(format!("{url} has several clusters; set cluster to one of: {}", listed(found))),
+        [first, rest @ ..] if rest.iter().all(|other| name(other) == name(first)) => {
+            let stores: Vec<Bucket> = found.iter().map(|one| open(one)).collect::<Result<_>>()?;
+            let histories = found.iter().zip(&stores).map(|(name, one)| (*name, one as &dyn Store));
+            open(choose(histories.collect(), job)?)
+        }
+        _ => Reason::BackupNotFound.fail(format!(
+            "{url} has several clusters; set cluster to one of: {}",
+            listed(found.into_iter().cloned())
+        )),
     }
+}
+
+/// A cluster that was created again has several histories. Returns the only one that has the time
+/// or the backup. The newest is never assumed, because it may be the empty one after an accident.
+fn choose<'a>(histories: Vec<(&'a String, &dyn Store)>, job: &RecoveryJob) -> Result<&'a String> {
+    let (mut fitting, mut summaries) = (Vec::new(), Vec::new());
+    for (directory, store) in histories {
+        let (catalog, ids) = (History::read(store)?.history.catalog, store.backup_ids()?);
+        let windows = catalog.windows();
+        let fits = match (job.target_ms, job.backup.as_deref()) {
+            (Some(at_ms), _) => catalog.plan(whole_second(at_ms)).is_some(),
+            (None, None) if !windows.is_empty() => true,
+            (None, backup) => ids.iter().any(|(id, _)| is_meant(id, backup)),
+        };
+        fitting.extend(fits.then_some(directory));
+        let archive = windows.first().zip(windows.last()).map(|((from_ms, _), (_, to_ms))| {
+            format!(", archive from {} to {}", date(*from_ms), date(*to_ms))
+        });
+        summaries.push(format!(
+            "{directory} ({} backups{})",
+            ids.len(),
+            archive.unwrap_or_default()
+        ));
+    }
+    let summaries = listed(summaries);
+    match (fitting.as_slice(), job.target_ms) {
+        ([directory], _) => Ok(directory),
+        ([], Some(at_ms)) => Reason::OutsideWindow.fail(format!(
+            "no history of that cluster has targetTime {}; there are: {summaries}",
+            date(at_ms)
+        )),
+        ([], None) => Reason::BackupNotFound
+            .fail(format!("no history of that cluster has such a backup; there are: {summaries}")),
+        _ => Reason::BackupNotFound.fail(format!(
+            "several histories of that cluster fit; set cluster to one of: {summaries}"
+        )),
+    }
+}
+
+fn whole_second(at_ms: i64) -> i64 {
+    at_ms - at_ms.rem_euclid(1000)
+}
+
+/// Whether a backup has this name or ID. Without one, each backup is meant.
+fn is_meant(id: &str, backup: Option<&str>) -> bool {
+    backup.is_none_or(|name| id == name || id.rsplit_once('.').is_some_and(|(own, _)| own == name))
 }
 
 /// Without a backup and a time, selects the newest state that the store has.
@@ -88,26 +157,29 @@ pub(crate) fn select(
     backup: Option<&str>,
     target_ms: Option<i64>,
 ) -> Result<Selection> {
-    let catalog = || store.document::<Catalog>(CATALOG).map(Option::unwrap_or_default);
-    if let Some(at_ms) = target_ms {
-        let (mut catalog, at_ms) = (catalog()?, at_ms - at_ms.rem_euclid(1000));
-        if catalog.plan(at_ms).is_none() {
+    if let Some(at_ms) = target_ms.map(whole_second) {
+        let mut found = History::read(store)?;
+        if found.history.catalog.plan(at_ms).is_none() {
+            if found.history.catalog.end_ms() < Some(at_ms) {
+                found.unreadable.map_or(Ok(()), Err)?;
+            }
             // The time may be before the damage. If it is not, the error names the object.
-            catalog.chains.iter_mut().for_each(|chain| chain.unusable.clear());
+            found.history.catalog.chains.iter_mut().for_each(|chain| chain.unusable.clear());
         }
-        return Ok(Selection::Time(catalog, at_ms));
+        return Ok(Selection::Time(found.history, at_ms));
     }
-    let all = store.backup_ids()?;
-    let is_meant = |id: &&String| {
-        backup.is_none_or(|name| {
-            *id == name || id.rsplit_once('.').is_some_and(|(own, _)| own == name)
-        })
+    let all: Vec<String> = store.backup_ids()?.into_iter().map(|(id, _)| id).collect();
+    let newest = store.manifests(all.iter().filter(|id| is_meant(id, backup)))?.pop();
+    let history = match backup {
+        Some(_) => History::default(),
+        None => {
+            let found = History::read(store)?;
+            found.unreadable.map_or(Ok(found.history), Err)?
+        }
     };
-    let newest = store.manifests(&all.iter().filter(is_meant).cloned().collect::<Vec<_>>())?.pop();
-    let catalog = if backup.is_none() { catalog()? } else { Catalog::default() };
-    match (catalog.windows().pop(), newest) {
-        (Some((_, at_ms)), newest) if newest.as_ref().is_none_or(|one| one.started_ms < at_ms) => {
-            Ok(Selection::Time(catalog, at_ms))
+    match (history.catalog.end_ms(), newest) {
+        (Some(at_ms), newest) if newest.as_ref().is_none_or(|one| one.started_ms < at_ms) => {
+            Ok(Selection::Time(history, at_ms))
         }
         (_, Some(manifest)) => Ok(Selection::Backup(manifest)),
         _ => Reason::BackupNotFound.fail(format!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_wire::backup_agent::Location;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
@@ -18,6 +18,14 @@ use crate::error::{Error, Reason, Result};
 pub(super) type Credentials = BTreeMap<String, String>;
 
 const CA: &str = "ca.crt";
+/// Entries of the Secret that say nothing about the identity.
+const OTHER_ENTRIES: [&str; 5] = [CA, "age.key", "https_proxy", "http_proxy", "no_proxy"];
+/// A pod gets its workload identity from these.
+const NEVER_PROXIED: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
+
+pub(super) fn is_directory(location: &Location) -> bool {
+    location.url.split_once("://").is_none_or(|(scheme, _)| scheme == "file")
+}
 
 pub(super) fn read_credentials(location: &Location) -> Result<Credentials> {
     let Some(directory) = &location.credentials_dir else { return Ok(Credentials::new()) };
@@ -39,7 +47,8 @@ fn known<K: std::str::FromStr>(credentials: &Credentials, usual: &str) -> Result
         Some((name.to_ascii_lowercase().replace('-', "_").parse().ok()?, value.clone()))
     };
     let known: Vec<_> = credentials.iter().filter_map(parse).collect();
-    if known.is_empty() && credentials.keys().any(|name| name != CA) {
+    let is_other = |name: &String| OTHER_ENTRIES.contains(&&*name.to_ascii_lowercase());
+    if known.is_empty() && !credentials.keys().all(is_other) {
         return Err(invalid(format!("credentialsSecret has no known key; it needs {usual}")));
     }
     Ok(known)
@@ -51,13 +60,23 @@ fn options(location: &Location, credentials: &Credentials) -> Result<ClientOptio
     let public = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
     roots.extend(public.flat_map(|root| Certificate::from_der(root)));
     let is_plain = location.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
-    let options = ClientOptions::new().with_allow_http(is_plain);
+    let mut options = ClientOptions::new().with_allow_http(is_plain);
+    // Without an entry, the HTTP client takes these variables from the environment.
+    let entry = |name: &str| credentials.get(name).or(credentials.get(&name.to_ascii_lowercase()));
+    let own_proxy = entry("HTTP_PROXY").filter(|_| is_plain);
+    if let Some(proxy) = own_proxy.or(entry("HTTPS_PROXY")).or(entry("HTTP_PROXY")) {
+        let excluded = entry("NO_PROXY").map_or("", String::as_str);
+        options = options
+            .with_proxy_url(proxy)
+            .with_proxy_excludes(format!("{NEVER_PROXIED},{excluded}"));
+    }
     Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
 }
 
 pub(super) fn build(
     location: &Location,
     credentials: &Credentials,
+    checksums: bool,
 ) -> Result<Arc<dyn ObjectStore>> {
     let (scheme, rest) = location.url.split_once("://").unwrap_or(("file", &location.url));
     if scheme == "file" {
@@ -82,7 +101,10 @@ pub(super) fn build(
             let mut all = known(credentials, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?;
             all.extend(endpoint.map(|url| (AmazonS3ConfigKey::Endpoint, url)));
             all.extend(location.region.clone().map(|region| (AmazonS3ConfigKey::Region, region)));
-            let builder = AmazonS3Builder::from_env().with_client_options(options);
+            let mut builder = AmazonS3Builder::from_env().with_client_options(options);
+            if checksums {
+                builder = builder.with_checksum_algorithm(Checksum::SHA256);
+            }
             let builder =
                 all.into_iter().fold(builder, |b, (key, value)| b.with_config(key, value));
             Box::new(builder.with_bucket_name(bucket).with_retry(retry).build().map_err(invalid)?)

@@ -1,9 +1,11 @@
-//! Three shards with skewed clocks that migrate slots and fail over, and their agent.
+//! Three shards with skewed clocks that migrate slots and fail over.
 //!
 //! Each write appends the true time to a list, so a restored list shows where it was cut.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 
 use holdfast_store::random::Random;
 use holdfast_store::rdb::{Writer, WriterOptions};
@@ -11,24 +13,32 @@ use holdfast_wire::log_mark::{LogMark, NAME, Position};
 use holdfast_wire::resp::request::encode;
 use holdfast_wire::slot::{Slot, key_slot};
 
+use super::agent::Agent;
 use super::memory::{Memory, Restored};
-use crate::archive::{Archive, mark_in};
-use crate::backup::Collected;
+use crate::archive::{Archive, Chunk, Urgency};
 use crate::error::Result;
-use crate::format::{Manifest, Snapshot, to_document};
+use crate::format::Snapshot;
 use crate::meter::Meter;
 use crate::net::{Requests, random_id};
 use crate::scratch::Scratch;
-use crate::store::Store;
 use crate::{restore, snapshot};
 
 pub(super) const START_MS: i64 = 1_800_000_000_000;
 
-struct Shard {
+/// A snapshot before its upload.
+pub(super) struct Image(Snapshot, Vec<u8>);
+
+impl Image {
+    pub(super) fn upload(self, store: &Memory) -> Result<Snapshot> {
+        snapshot::upload(store, self.0, 300, |write| write(&self.1))
+    }
+}
+
+pub(super) struct Shard {
     data: Scratch,
     log: Vec<u8>,
-    position: Position,
-    mark: LogMark,
+    pub(super) position: Position,
+    pub(super) mark: LogMark,
     skew_ms: i64,
 }
 
@@ -38,51 +48,44 @@ impl Shard {
         self.log.extend(encode(args));
     }
 
-    fn write_mark(&mut self, now_ms: i64) {
+    pub(super) fn write_mark(&mut self, now_ms: i64) {
         self.mark.previous_ms = self.mark.time_ms;
         self.mark.time_ms = (now_ms + self.skew_ms).max(self.mark.time_ms + 1);
-        self.run(&["REPLCONF", "GETACK", "*", NAME, &serde_json::to_string(&self.mark).unwrap()]);
+        let mark = serde_json::to_string(&self.mark).unwrap();
+        self.log.extend(encode(&["REPLCONF", "GETACK", "*", NAME, &mark]));
     }
 
-    fn snapshot(&mut self, store: &Memory) -> Result<Snapshot> {
+    pub(super) fn image(&mut self) -> Image {
         let mut rdb = Writer::new(WriterOptions::default());
         self.data.store().keys(0).for_each(|one| rdb.value(one.key, None, &one.value()));
         rdb.finish();
         let (stream, offset, mark) =
             (self.position.stream.clone(), self.log.len() as u64, self.mark.clone());
-        let head = Snapshot { id: random_id()?, stream, offset, mark, ..Snapshot::default() };
-        snapshot::upload(store, head, 300, |write| write(&rdb.take()))
+        let id = random_id().unwrap();
+        Image(Snapshot { id, stream, offset, mark, ..Snapshot::default() }, rdb.take())
     }
 
-    fn feed(&mut self, archive: &Archive) {
+    pub(super) fn feed(&mut self, archive: &Archive) {
         self.position.offset = self.log.len() as u64;
-        let start =
-            archive.with_catalog(|catalog| catalog.attach(&self.position, &self.mark.slots));
-        let (bytes, mut offset, mut marks) = (&self.log[start as usize..], start, Vec::new());
-        let parsed = Requests::default().feed(bytes, |args, raw| {
-            offset += raw.len() as u64;
-            mark_in(args).map(|mark| marks.extend(mark.map(|mark| (offset, mark))))
-        });
-        assert!(parsed.is_ok() && archive.append(&self.position.stream, start, bytes, &marks));
+        if let Some(start) = archive.attach(&self.position, &self.mark.slots) {
+            let chunk = Chunk::read(&mut Requests::default(), &self.log[start as usize..]);
+            assert!(archive.append(&self.position.stream, start, &chunk.unwrap()));
+        }
     }
 }
 
 pub(super) struct Cluster {
     pub(super) store: Memory,
-    shards: Vec<Shard>,
+    pub(super) clock: Arc<AtomicI64>,
+    pub(super) shards: Vec<Shard>,
     written: BTreeMap<String, Vec<i64>>,
     /// The key whose slot is moving, its source and its target.
     moving: (String, usize, usize),
-    random: Random,
-    now_ms: i64,
-    archive: Option<Archive>,
-    /// The start and the snapshots of the backup in progress.
-    backup: Option<(i64, Collected)>,
-    backups: usize,
+    pub(super) random: Random,
 }
 
 impl Cluster {
-    pub(super) fn run(seed: u64, seconds: i64, store: Memory) -> Self {
+    pub(super) fn new(seed: u64, store: Memory) -> Self {
         let mut random = Random::new(seed);
         let shards = (0..3).map(|number| Shard {
             data: Scratch::new(0).unwrap(),
@@ -96,26 +99,61 @@ impl Cluster {
         });
         let mut cluster = Self {
             store,
+            clock: Arc::new(AtomicI64::new(START_MS)),
             shards: shards.collect(),
             written: (0..9).map(|number| (format!("k{number}"), Vec::new())).collect(),
             moving: Default::default(),
             random,
-            now_ms: START_MS,
-            archive: None,
-            backup: None,
-            backups: 0,
         };
+        cluster.pass(0);
+        cluster
+    }
+
+    /// Runs with one agent, which is started again when it is killed.
+    pub(super) fn run(seed: u64, seconds: i64, store: Memory) -> Self {
+        let mut cluster = Self::new(seed, store);
+        let mut agent = Agent::start(&cluster, None);
         for tick in 0..=seconds * 10 + 5 {
-            cluster.now_ms = START_MS + tick * 100;
-            cluster.serve(tick);
-            let is_last = tick == seconds * 10 + 5;
-            if cluster.agent(tick % 20 == 5 || is_last, tick % 50 == 31).is_err()
-                && cluster.store.take_killed()
-            {
-                (cluster.archive, cluster.backup) = (None, None);
+            cluster.serve(tick, &[&agent]);
+            if !agent.archive.is_owner() {
+                let _ = agent.publish(Urgency::IfDue);
             }
+            if tick % 50 == 31 {
+                agent.back_up(&format!("b{}", tick / 50 + 1));
+            }
+            agent.read(&mut cluster);
+            if agent.upload().is_ok() && (tick % 10 == 5 || tick == seconds * 10 + 5) {
+                let _ = agent.publish(Urgency::IfDue);
+            }
+            if agent.store.is_killed() {
+                agent = Agent::start(&cluster, None);
+            }
+            cluster.pass(100);
         }
         cluster
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.clock.load(SeqCst)
+    }
+
+    /// Advances the clock. Each shard that enters a new second writes a mark.
+    pub(super) fn pass(&mut self, time_ms: i64) {
+        let now_ms = self.clock.fetch_add(time_ms, SeqCst) + time_ms;
+        let is_due = |one: &&mut Shard| (now_ms + one.skew_ms) / 1000 > one.mark.time_ms / 1000;
+        self.shards.iter_mut().filter(is_due).for_each(|shard| shard.write_mark(now_ms));
+    }
+
+    /// Appends the time to each list of one shard, or of all.
+    pub(super) fn write(&mut self, only: Option<usize>) {
+        let now_ms = self.now_ms();
+        for key in self.written.keys().cloned().collect::<Vec<_>>() {
+            let owner = self.owner(&key);
+            if only.is_none_or(|only| only == owner) {
+                self.shards[owner].run(&["RPUSH", &key, &now_ms.to_string()]);
+                self.written.entry(key).or_default().push(now_ms);
+            }
+        }
     }
 
     fn owner(&self, key: &str) -> usize {
@@ -125,15 +163,9 @@ impl Cluster {
             .unwrap()
     }
 
-    fn serve(&mut self, tick: i64) {
-        let (now_ms, epoch) = (self.now_ms, tick as u64);
-        for shard in self
-            .shards
-            .iter_mut()
-            .filter(|one| (now_ms + one.skew_ms) / 1000 > one.mark.time_ms / 1000)
-        {
-            shard.write_mark(now_ms);
-        }
+    /// A step of a slot migration, a failover at times, and writes.
+    pub(super) fn serve(&mut self, tick: i64, agents: &[&Agent]) {
+        let (now_ms, epoch) = (self.now_ms(), tick as u64);
         let (key, source, target) = self.moving.clone();
         match tick % 7 {
             0 => {
@@ -154,89 +186,47 @@ impl Cluster {
             _ => {}
         }
         if tick % 37 == 26 {
-            self.fail_over(epoch);
+            self.fail_over(epoch, agents);
         }
-        for key in self.written.keys().cloned().collect::<Vec<_>>() {
-            let mirror = (key == self.moving.0 && tick % 7 < 4).then_some(self.moving.2);
-            for shard in mirror.into_iter().chain([self.owner(&key)]) {
-                self.shards[shard].run(&["RPUSH", &key, &now_ms.to_string()]);
-            }
-            self.written.entry(key).or_default().push(now_ms);
+        if tick % 7 < 4 {
+            let (key, _, target) = self.moving.clone();
+            self.shards[target].run(&["RPUSH", &key, &now_ms.to_string()]);
         }
+        self.write(None);
     }
 
     /// The archive gets a last write that the new primary lacks.
-    fn fail_over(&mut self, epoch: u64) {
-        let owner = self.owner("k0");
+    fn fail_over(&mut self, epoch: u64, agents: &[&Agent]) {
+        let (owner, now_ms) = (self.owner("k0"), self.now_ms());
         let shard = &mut self.shards[owner];
         let fork = shard.log.len();
         shard.log.extend(encode(&["RPUSH", "k0", "-1"]));
-        self.archive.iter().for_each(|archive| shard.feed(archive));
+        agents.iter().for_each(|agent| shard.feed(&agent.archive));
         shard.log.truncate(fork);
         let old = std::mem::replace(&mut shard.position.stream, format!("e{epoch}"));
         (shard.position.fork, shard.mark.epoch) = (Some((old, fork as u64)), epoch);
-        shard.write_mark(self.now_ms);
+        shard.write_mark(now_ms);
     }
 
-    fn agent(&mut self, publishes: bool, backs_up: bool) -> Result {
-        let store = &self.store;
-        let archive = match &mut self.archive {
-            Some(archive) => archive,
-            none => none.insert(Archive::open(store)?),
-        };
-        for shard in &mut self.shards {
-            shard.feed(archive);
-            if archive.with_catalog(|all| {
-                all.open_chain(&shard.position.stream).unwrap().bases.is_empty()
-            }) {
-                shard
-                    .snapshot(store)
-                    .map(|base| archive.with_catalog(|all| all.add_base(&base)))?;
-            }
-        }
-        if backs_up {
-            self.backup = Some((self.now_ms, Collected::default()));
-        }
-        // One snapshot in each tick, so that slots move between them.
-        if let Some((started_ms, collected)) = &mut self.backup {
-            match self
-                .shards
-                .iter_mut()
-                .rfind(|shard| shard.mark.slots.intersects(&collected.missing()))
-            {
-                Some(shard) => collected.add(shard.snapshot(store)?),
-                None => {
-                    let (id, shards) = (format!("b{}", self.backups + 1), collected.0.clone());
-                    let name = Manifest::name(&id);
-                    let manifest =
-                        Manifest { id, started_ms: *started_ms, completed_ms: self.now_ms, shards };
-                    store.put(&name, to_document(&name, &manifest)?)?;
-                    archive.with_catalog(|all| {
-                        collected.0.iter().for_each(|one| all.add_base(&one.snapshot));
-                    });
-                    (self.backup, self.backups) = (None, self.backups + 1);
-                }
-            }
-        }
-        if publishes { archive.publish(store).map(drop) } else { Ok(()) }
-    }
-
-    /// Each restored list must be a prefix of what was written, and end within `ends`.
+    /// Each restored list must be a prefix of what was written. It has all writes before `ends`,
+    /// and none after it.
     pub(super) fn check(
         &self,
         backup: Option<&str>,
         at_ms: Option<i64>,
         ends: Range<i64>,
     ) -> std::result::Result<(), String> {
-        let mut restored = Restored::default();
-        restore::select(&self.store, backup, at_ms)
+        let (mut restored, store) = (Restored::default(), self.store.observer());
+        restore::select(&store, backup, at_ms)
             .and_then(|chosen| {
-                restore::restore(&self.store, &chosen, &mut restored, &Meter::default(), 0)
+                restore::restore(&store, &chosen, &mut restored, &Meter::default(), 0)
             })
             .map_err(|error| error.message)?;
         for (key, written) in &self.written {
             let list = restored.lists.remove(key).unwrap_or_default();
-            if !written.starts_with(&list) || !ends.contains(list.last().unwrap_or(&START_MS)) {
+            let [least, most] =
+                [ends.start, ends.end].map(|end| written.partition_point(|at| *at < end));
+            if !written.starts_with(&list) || !(least..=most).contains(&list.len()) {
                 return Err(format!(
                     "{key} has {} elements up to {:?}, for {ends:?}",
                     list.len(),

@@ -1,12 +1,13 @@
 //! A store in memory that can fail at any request, and a sink that keeps what it gets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use holdfast_store::value::Value;
 
+use crate::encryption::Keys;
 use crate::error::{Reason, Result, lock};
-use crate::store::Store;
+use crate::store::{Listed, PAGE, Store, Version};
 use crate::target::Sink;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,84 +16,203 @@ pub(super) enum Fault {
     ReplyLost,
     KilledBefore,
     KilledAfter,
+    /// A proxy answers 404 in place of the store.
+    NotFound,
+    /// From now on the store takes no more bytes than it has.
+    Full,
+    /// The process stands still until it is thawed.
+    Frozen,
 }
 
 #[derive(Default)]
-struct State {
-    objects: BTreeMap<String, Vec<u8>>,
-    steps: usize,
-    fault: Option<(usize, Fault)>,
-    is_killed: bool,
-    read: Vec<String>,
+pub(super) struct Shared {
+    /// Each object with its version.
+    pub(super) objects: BTreeMap<String, (i64, Vec<u8>)>,
+    versions: i64,
+    pub(super) steps: usize,
+    /// The steps, with a listing counted by its pages and a deletion by its objects.
+    pub(super) requests: usize,
+    pub(super) faults: BTreeMap<usize, Fault>,
+    pub(super) capacity: Option<usize>,
+    pub(super) read: Vec<String>,
+    pub(super) keys: Keys,
 }
 
-#[derive(Default)]
-pub(super) struct Memory(Mutex<State>);
+impl Shared {
+    pub(super) fn bytes(&self) -> usize {
+        self.objects.values().map(|(_, bytes)| bytes.len()).sum()
+    }
+
+    fn version(&self, name: &str) -> Option<Version> {
+        let (number, _) = self.objects.get(name)?;
+        Some(Version { e_tag: Some(number.to_string()), version: None })
+    }
+
+    fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result {
+        if self.capacity.is_some_and(|capacity| self.bytes() + bytes.len() > capacity) {
+            return Reason::StoreFull.fail("injected");
+        }
+        self.versions += 1;
+        self.objects.insert(name.to_owned(), (self.versions, bytes));
+        Ok(())
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Process {
+    #[default]
+    Idle,
+    Working,
+    Frozen,
+    Killed,
+}
+
+/// One process's view of the store.
+#[derive(Clone, Default)]
+pub(super) struct Memory {
+    shared: Arc<Mutex<Shared>>,
+    process: Arc<(Mutex<Process>, Condvar)>,
+    /// Its requests are not counted, and never fail.
+    is_observer: bool,
+}
 
 impl Memory {
-    pub(super) fn failing(step: usize, fault: Fault) -> Self {
-        Self(Mutex::new(State { fault: Some((step, fault)), ..State::default() }))
+    pub(super) fn failing(faults: impl IntoIterator<Item = (usize, Fault)>) -> Self {
+        let store = Self::default();
+        store.fail(faults);
+        store
     }
 
-    /// Sets the fault, and starts counting requests again.
-    pub(super) fn fail(&self, fault: Option<(usize, Fault)>) {
-        let state = &mut *lock(&self.0);
-        *state = State { objects: std::mem::take(&mut state.objects), fault, ..State::default() };
+    pub(super) fn for_new_process(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), ..Self::default() }
     }
 
-    /// True once after the process was killed. Until then its requests do nothing.
-    pub(super) fn take_killed(&self) -> bool {
-        std::mem::take(&mut lock(&self.0).is_killed)
+    pub(super) fn observer(&self) -> Self {
+        Self { is_observer: true, ..self.for_new_process() }
     }
 
-    pub(super) fn steps(&self) -> usize {
-        lock(&self.0).steps
+    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
     }
 
-    /// The number of objects of each kind.
-    pub(super) fn counts(&self) -> [usize; 3] {
-        let objects = &lock(&self.0).objects;
-        ["backups/", "snapshots/", "log/"]
-            .map(|kind| objects.keys().filter(|name| name.starts_with(kind)).count())
+    /// Sets the faults, and starts counting requests again.
+    pub(super) fn fail(&self, faults: impl IntoIterator<Item = (usize, Fault)>) {
+        self.set(Process::Idle);
+        let shared = &mut *self.shared();
+        (shared.faults, shared.steps, shared.requests) = (faults.into_iter().collect(), 0, 0);
+        shared.read.clear();
     }
 
-    pub(super) fn read_names(&self) -> Vec<String> {
-        lock(&self.0).read.clone()
+    pub(super) fn set(&self, process: Process) {
+        *lock(&self.process.0) = process;
+        self.process.1.notify_all();
     }
 
-    fn step<T>(&self, request: impl FnOnce(&mut State) -> T) -> Result<T> {
-        let state = &mut *lock(&self.0);
-        let fault = state.fault.filter(|(step, _)| *step == state.steps).map(|(_, fault)| fault);
-        state.steps += 1;
-        let happens =
-            !state.is_killed && !matches!(fault, Some(Fault::Refused | Fault::KilledBefore));
-        state.is_killed |= matches!(fault, Some(Fault::KilledBefore | Fault::KilledAfter));
-        let reply = happens.then(|| request(state)).filter(|_| fault.is_none());
-        reply.ok_or(Reason::StoreUnavailable.error("injected"))
+    /// Waits until the process is in another state, and returns that.
+    pub(super) fn after(&self, process: Process) -> Process {
+        *self.process.1.wait_while(lock(&self.process.0), |now| *now == process).unwrap()
+    }
+
+    pub(super) fn is_killed(&self) -> bool {
+        *lock(&self.process.0) == Process::Killed
+    }
+
+    pub(super) fn names(&self, start: &str) -> Vec<String> {
+        self.shared().objects.keys().filter(|name| name.starts_with(start)).cloned().collect()
+    }
+
+    /// `not_found` is the result if the answer is 404.
+    fn step<T>(
+        &self,
+        not_found: Option<T>,
+        request: impl FnOnce(&mut Shared) -> Result<T>,
+    ) -> Result<T> {
+        let mut shared = self.shared();
+        if self.is_observer {
+            let requests = shared.requests;
+            let result = request(&mut shared);
+            shared.requests = requests;
+            return result;
+        }
+        let fault = shared.faults.get(&shared.steps).copied();
+        (shared.steps, shared.requests) = (shared.steps + 1, shared.requests + 1);
+        if fault == Some(Fault::Full) {
+            shared.capacity = Some(shared.bytes());
+        }
+        drop(shared);
+        match fault {
+            _ if self.is_killed() => {}
+            Some(Fault::Frozen) => self.set(Process::Frozen),
+            Some(Fault::KilledBefore) => self.set(Process::Killed),
+            _ => {}
+        }
+        let injected = Reason::StoreUnavailable.error("injected");
+        match (self.after(Process::Frozen), fault) {
+            (Process::Killed, _) | (_, Some(Fault::Refused)) => Err(injected),
+            (_, Some(Fault::NotFound)) => not_found.ok_or(injected),
+            (_, Some(Fault::ReplyLost)) => request(&mut self.shared()).and(Err(injected)),
+            (_, Some(Fault::KilledAfter)) => {
+                self.set(Process::Killed);
+                request(&mut self.shared()).and(Err(injected))
+            }
+            _ => request(&mut self.shared()),
+        }
     }
 }
 
 impl Store for Memory {
     fn put(&self, name: &str, bytes: Vec<u8>) -> Result {
-        self.step(|state| drop(state.objects.insert(name.to_owned(), bytes)))
+        self.step(None, |shared| shared.put(name, bytes))
     }
 
-    fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.step(|state| {
-            state.read.push(name.to_owned());
-            state.objects.get(name).cloned()
+    fn replace(
+        &self,
+        name: &str,
+        bytes: Vec<u8>,
+        expected: Option<&Version>,
+    ) -> Result<Option<Version>> {
+        self.step(None, |shared| match shared.version(name).as_ref() == expected {
+            true => shared.put(name, bytes).map(|()| shared.version(name)),
+            false => Ok(None),
         })
     }
 
-    fn list(&self, directory: &str, visit: &mut dyn FnMut(&str, i64)) -> Result {
-        let is_inside = |name: &&String| name.starts_with(&format!("{directory}/"));
-        self.step(|state| {
-            state.objects.keys().rev().filter(is_inside).for_each(|name| visit(name, 0));
+    fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.step(Some(None), |shared| {
+            shared.read.push(name.to_owned());
+            Ok(shared.objects.get(name).map(|(_, bytes)| bytes.clone()))
+        })
+    }
+
+    fn version(&self, name: &str) -> Result<Option<Version>> {
+        self.step(Some(None), |shared| Ok(shared.version(name)))
+    }
+
+    fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<Listed>> {
+        let start = if directory.is_empty() { String::new() } else { format!("{directory}/") };
+        self.step(None, |shared| {
+            let listed: Vec<Listed> = shared
+                .objects
+                .range(start.clone().max(format!("{after}\0"))..)
+                .take_while(|(name, _)| name.starts_with(&start))
+                .take(limit)
+                .map(|(name, (number, _))| Listed { name: name.clone(), modified_ms: *number })
+                .collect();
+            shared.requests += listed.len().saturating_sub(1) / PAGE;
+            Ok(listed)
         })
     }
 
     fn delete(&self, names: &[String]) -> Result {
-        self.step(|state| state.objects.retain(|name, _| !names.contains(name)))
+        self.step(Some(()), |shared| {
+            shared.requests += names.len().saturating_sub(1);
+            names.iter().for_each(|name| drop(shared.objects.remove(name)));
+            Ok(())
+        })
+    }
+
+    fn keys(&self) -> Result<Keys> {
+        Ok(self.shared().keys.clone())
     }
 }
 

@@ -1,0 +1,92 @@
+//! The archiving agent's shutdown, and the command line on the store that it leaves.
+
+use std::path::Path;
+use std::process::Command;
+
+use holdfast_testkit::eventually;
+use holdfast_wire::backup_agent::{BackupJob, Job, Location, Task};
+
+use crate::harness::Import;
+
+/// An open cluster of two shards whose agent archives to `directory` in `store`.
+fn archiving(store: &Path, directory: &str) -> Import {
+    let job = BackupJob {
+        location: Location { url: store.display().to_string(), ..Location::default() },
+        directory: directory.to_owned(),
+        continuous: true,
+        retention_ms: None,
+    };
+    let config = ["holdfast-log-marks", "yes"];
+    let cluster = Import::start_with(2, &config, Job::Backup(job));
+    for node in &cluster.nodes {
+        assert_eq!(node.ask("CONFIG SET holdfast-bootstrap no"), "OK");
+    }
+    cluster.until("the archive begins", |state| !state.windows.is_empty());
+    cluster
+}
+
+/// Sets a key on each shard.
+fn write(cluster: &Import, name: &str) {
+    for (node, tag) in cluster.nodes.iter().zip(["b", "a"]) {
+        assert_eq!(node.ask(&format!("SET {{{tag}}}{name} 1")), "OK");
+    }
+}
+
+/// The output, or the error output.
+fn run(verb: &str, store: &Path, options: &[&str]) -> Result<String, String> {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_holdfast-backup"));
+    let done = program.arg(verb).arg(store).args(options).output().unwrap();
+    let [output, errors] = [done.stdout, done.stderr].map(|text| String::from_utf8(text).unwrap());
+    if done.status.success() { Ok(output) } else { Err(errors) }
+}
+
+fn stop_agent(cluster: &mut Import) {
+    cluster.agent.signal("TERM");
+    eventually("the agent exits", || !cluster.agent.is_running());
+}
+
+#[test]
+fn the_last_writes_are_archived_whether_the_agent_or_the_nodes_stop_first() {
+    for nodes in [0, 1, 2] {
+        let store = tempfile::tempdir().unwrap();
+        let mut cluster = archiving(store.path(), "cache.default.1");
+        write(&cluster, "last");
+        cluster.nodes[..nodes].iter().for_each(|node| node.signal("TERM"));
+        stop_agent(&mut cluster);
+        let summary = run("verify", store.path(), &[]).unwrap();
+        assert!(summary.contains("has 2 keys"), "{nodes}: {summary}");
+    }
+}
+
+#[test]
+fn the_name_of_a_recreated_cluster_means_the_history_that_has_the_time_or_the_backup() {
+    let (store, mut times) = (tempfile::tempdir().unwrap(), Vec::new());
+    let store = store.path();
+    for (directory, keys) in [("cache.default.2", &["a", "b"][..]), ("cache.default.1", &["a"])] {
+        let mut cluster = archiving(store, directory);
+        keys.iter().for_each(|key| write(&cluster, key));
+        let task = Task { backup: format!("with{}.uid", keys.len()), verify: None };
+        cluster.instructions.tasks.push(task);
+        cluster.until("the backup ends", |state| state.tasks.values().any(|one| one.is_finished));
+        times.push((jiff::Timestamp::now() + jiff::SignedDuration::from_secs(1)).to_string());
+        stop_agent(&mut cluster);
+    }
+    let verify =
+        |options: &[&str]| run("verify", store, &[&["--cluster", "cache"], options].concat());
+    assert!(verify(&["--target-time", &times[0]]).unwrap().contains("has 4 keys"));
+    assert!(verify(&["--target-time", &times[1]]).unwrap().contains("has 2 keys"));
+    assert!(verify(&["--backup", "with2"]).unwrap().contains("has 4 keys"));
+    for options in [&[][..], &["--target-time", "2020-01-01T00:00:00Z"]] {
+        let error = verify(options).unwrap_err();
+        assert!(error.contains("cache.default.1 (1 backups, archive from"), "{error}");
+    }
+
+    run("delete", store, &["--backup", "with2"]).unwrap();
+    let listed = run("list", store, &[]).unwrap();
+    assert!(listed.contains("with1") && !listed.contains("with2"), "{listed}");
+    assert!(verify(&["--target-time", &times[0]]).unwrap().contains("has 4 keys"));
+    let wrong = [("cache.default.1", "leave out"), ("cache.default.1/log", "has no backups")];
+    for (directory, remedy) in wrong {
+        assert!(run("list", &store.join(directory), &[]).unwrap_err().contains(remedy));
+    }
+}
