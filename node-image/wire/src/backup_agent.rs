@@ -10,7 +10,7 @@
 //!
 //! The signature is the HMAC-SHA256 of the nonce and the JSON with the control password, in
 //! hexadecimal. An agent can be older than the operator, so every field has a default. A new field
-//! of [`Settings`] is left out while it has its default, because a changed argument restarts the pod.
+//! of [`Settings`] is left out at its default, because a changed argument restarts the pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
@@ -240,8 +240,8 @@ pub struct State {
     pub backups: Option<BTreeMap<String, StoredBackup>>,
     /// The first and the last Unix time in milliseconds of each period that can be restored.
     pub windows: Vec<(i64, i64)>,
-    /// Every write before this Unix time can be restored. While nothing is written, it is later than
-    /// the end of the last window.
+    /// Every write before this Unix time can be restored. While nothing is written, it is later
+    /// than the end of the last window.
     pub archived_ms: Option<i64>,
     /// The IDs in [`Instructions::delete`] that are no longer in the store.
     pub deleted: BTreeSet<String>,

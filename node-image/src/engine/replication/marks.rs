@@ -25,6 +25,8 @@ pub(crate) struct Marks {
     /// The mark that applies at the end of the log.
     last: Option<LogMark>,
     due_ms: i64,
+    /// The node was serving when it wrote `last`.
+    was_serving: bool,
     /// The offset after this node's final mark, while no other mark follows it.
     final_end: Option<u64>,
 }
@@ -81,10 +83,12 @@ pub(crate) fn before_effects(core: &mut Core) {
     }
 }
 
-/// Appends a mark that is due, unless the log must not grow.
+/// Appends a mark that is due, unless the log must not grow. When the cluster goes down, one more
+/// mark completes the second of the last writes.
 pub(super) fn on_idle(core: &mut Core) {
     let is_closed = core.replication.feed.closed_at.is_some() || core.pauses.is_handing_over();
-    if is_serving(core) && !is_closed && !core.pauses.writes_paused(core.now_ms) {
+    let is_due = is_serving(core) || core.replication.marks.was_serving && is_primary(core);
+    if is_due && !is_closed && !core.pauses.writes_paused(core.now_ms) {
         before_effects(core);
     }
 }
@@ -118,6 +122,7 @@ fn append(core: &mut Core, is_final: bool) {
     }
     core.replication.marks.due_ms = now_ms - now_ms.rem_euclid(1000) + 1000;
     core.replication.marks.final_end = None;
+    core.replication.marks.was_serving = is_on && is_serving(core);
     let previous_ms = core.replication.marks.last.take().map_or(0, |last| last.time_ms);
     if !is_on {
         return;

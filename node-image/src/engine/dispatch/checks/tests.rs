@@ -125,5 +125,5 @@ fn a_check_that_stops_a_request_also_keeps_it_off_the_fast_path() {
         });
     }
     // No case has a busy script or a disk error, and no plain command is NO_MULTI.
-    assert_eq!(stopping.len(), 13, "checks that stopped a request: {stopping:?}");
+    assert_eq!(stopping.len(), 14, "checks that stopped a request: {stopping:?}");
 }
