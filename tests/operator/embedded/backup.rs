@@ -1,6 +1,7 @@
 //! Backup, restore and import with real nodes and agents, and a directory as the store.
 
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use holdfast_testkit::{Connection, Server, TIMEOUT, free_port, until, writes};
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{HOLDFAST, clusters, kubernetes, until_ready, wish};
+use crate::{HOLDFAST, all, clusters, kubernetes, until_ready, wish};
 
 const LEFT_OUT: &[&str] = &["seen-time", "active-time"];
 
@@ -40,6 +41,53 @@ fn create(api: &Api, name: &str, bootstrap: Value, backup: Value) {
     wish(api, name, spec);
 }
 
+/// The plugin's output, or its error.
+fn plugin(kubeconfig: &Path, line: &str) -> Result<String, String> {
+    let mut plugin = Command::new(env!("CARGO_BIN_EXE_kubectl-holdfast"));
+    let done = plugin.env("KUBECONFIG", kubeconfig).args(line.split(' ')).output().unwrap();
+    let [output, error] = [done.stdout, done.stderr].map(|text| String::from_utf8(text).unwrap());
+    if done.status.success() { Ok(output) } else { Err(format!("{line}: {error}")) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_are_kept_and_deleted_and_a_hibernation_archives_the_last_write() {
+    let [home, store] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let store_at = json!({"url": format!("file://{}", store.path().display())});
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let plugin = |line| plugin(&kubernetes.kubeconfig, line);
+    let stored = || {
+        let listed = Command::new(HOLDFAST).args(["backup", "list"]).arg(store.path()).output();
+        String::from_utf8(listed.unwrap().stdout).unwrap()
+    };
+    let spec = json!({
+        "shards": 1, "replicasPerShard": 0,
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+        "backup": {"destination": store_at, "continuous": true},
+    });
+    wish(api, "cache", spec);
+    until_ready(api, || ()).await;
+
+    plugin("backup cache --backup-name one --keep --timeout 60").unwrap();
+    assert!(plugin("backups").unwrap().contains("kept") && stored().contains("backup one."));
+    assert!(plugin("delete-backup one").unwrap_err().contains("--clear"));
+    plugin("keep-backup one --clear --timeout 60").unwrap();
+    plugin("delete-backup one --timeout 60").unwrap();
+    assert!(!plugin("backups").unwrap().contains("one") && !stored().contains("backup one."));
+
+    let windows = || get(api, &clusters(), "cache")["status"]["backup"]["windows"].clone();
+    until("the archive has begun", || windows().get(0).cloned());
+    assert_eq!(connect(api, "cache").text("SET last write"), "OK");
+    plugin("hibernate cache").unwrap();
+    assert!(all(api, &TypeId::new("", "pods")).is_empty());
+    create(api, "again", json!({"recovery": {"source": store_at}}), Value::Null);
+    let phase = || get(api, &clusters(), "again")["status"]["phase"].clone();
+    until("the restore is complete", || (phase() == "Ready").then_some(()));
+    assert_eq!(connect(api, "again").text("GET last"), "write");
+    kubernetes.stop(&folder).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_type_survives_an_import_a_backup_and_a_point_in_time_restore() {
     let [home, store, files] = [(); 3].map(|()| tempfile::tempdir().unwrap());
@@ -48,15 +96,7 @@ async fn every_type_survives_an_import_a_backup_and_a_point_in_time_restore() {
     let (folder, kubernetes) = kubernetes(&home).await;
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
-    let plugin = |line: &str| {
-        let mut plugin = Command::new(env!("CARGO_BIN_EXE_kubectl-holdfast"));
-        let done = plugin
-            .env("KUBECONFIG", &kubernetes.kubeconfig)
-            .args(line.split(' '))
-            .output()
-            .unwrap();
-        assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
-    };
+    let plugin = |line| plugin(&kubernetes.kubeconfig, line).unwrap();
     let status = || get(api, &clusters(), "cache")["status"].clone();
     let content_of = |name| -> Content { content::through(connect(api, name), LEFT_OUT) };
 
