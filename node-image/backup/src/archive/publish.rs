@@ -16,7 +16,7 @@ use crate::store::{Store, Version, in_parallel};
 const IDLE_INTERVAL_MS: i64 = 6 * 60_000;
 /// The window soon reaches this far beyond the last write, for a user who rounds up.
 const LINGER_MS: i64 = 2000;
-/// More than this is stored even if it has no write: a new agent must find the rest in the backlog.
+/// This much of a stream is stored even without a write: a new agent needs the rest in the backlog.
 const IDLE_BYTES_MAX: usize = 256 << 10;
 const JOURNAL_BYTES_MAX: usize = 4 << 20;
 const JOURNAL_ENTRIES_MAX: u64 = 200;
@@ -90,6 +90,7 @@ impl Archive {
         let mut live = lock(&self.live);
         let (catalog, entry) = (live.history.catalog.clone(), live.history.next_entry());
         let lengths: Vec<usize> = live.history.tail.iter().map(|one| one.bytes.len()).collect();
+        let new_bytes = live.history.tail.iter().map(|one| one.bytes.len() - one.journaled).max();
         let wanted_ms = Some(live.written_ms + LINGER_MS);
         stored.is_behind |= std::mem::take(&mut live.has_writes);
         drop(live);
@@ -106,7 +107,7 @@ impl Archive {
         let (end_ms, idle_ms) = (stored.catalog.end_ms(), now.now_ms - stored.uploaded_ms);
         let is_due = stored.is_behind
             || end_ms < wanted_ms && end_ms < catalog.end_ms()
-            || entry.len() >= IDLE_BYTES_MAX
+            || new_bytes >= Some(IDLE_BYTES_MAX)
             || !entry.is_empty() && !(0..IDLE_INTERVAL_MS).contains(&idle_ms);
         let is_long = stored.entry - stored.checkpoint_entry >= JOURNAL_ENTRIES_MAX;
         if is_due && is_long || urgency == Urgency::Checkpoint && !lengths.is_empty() {

@@ -55,6 +55,11 @@ impl Shard {
         self.log.extend(encode(&["REPLCONF", "GETACK", "*", NAME, &mark]));
     }
 
+    /// As many bytes as the marks and pings of some seconds, but faster to parse.
+    pub(super) fn pad(&mut self, seconds: usize) {
+        self.log.extend(encode(&["PING", &" ".repeat(150 * seconds)]));
+    }
+
     pub(super) fn image(&mut self) -> Image {
         let mut rdb = Writer::new(WriterOptions::default());
         self.data.store().keys(0).for_each(|one| rdb.value(one.key, None, &one.value()));

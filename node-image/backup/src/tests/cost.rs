@@ -31,6 +31,7 @@ fn an_idle_cluster_makes_fewer_than_a_thousand_requests_a_day() {
         cluster.store.fail(None);
         agent.back_up(&format!("b{day}"));
         for _ in 0..DAY_MS / 30_000 {
+            cluster.shards.iter_mut().for_each(|shard| shard.pad(30));
             step(&mut cluster, &mut agent, 30_000);
             let (offer, now_ms) = (agent.archive.offer(), cluster.now_ms());
             if day == 1 {
