@@ -137,8 +137,8 @@ impl Round {
 
 /// Looks for all parts of some snapshots now.
 pub(super) fn are_complete(store: &dyn Store, snapshots: &[&Snapshot]) -> Result<bool> {
-    let (ids, mut is_complete) =
-        (BTreeSet::from_iter(snapshots.iter().map(|one| (&one.id, one.parts))), true);
+    let ids: BTreeSet<_> = snapshots.iter().map(|one| (&one.id, one.parts)).collect();
+    let mut is_complete = true;
     let has_all = |(id, parts): (&String, u32)| {
         let listed = store.list(&format!("{SNAPSHOTS}/{id}"), "", usize::MAX)?;
         Ok(listed.len() >= parts as usize)

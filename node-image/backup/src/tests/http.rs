@@ -87,10 +87,9 @@ fn a_replacement_is_conditional_where_the_store_can_do_that() {
     for (status, is_current, is_written) in
         [(412, false, false), (501, true, true), (412, true, true)]
     {
-        let mock = Mock::start(move |head| match head.contains("\nif-match") {
-            true => error(status, "Failed", "no"),
-            false => OK,
-        });
+        let refusal = error(status, "Failed", "no");
+        let mock =
+            Mock::start(move |head| if head.contains("\nif-match") { refusal.clone() } else { OK });
         let mut version = mock.bucket().version("a").unwrap().unwrap();
         version.e_tag = version.e_tag.filter(|_| is_current).or(Some("\"0\"".to_owned()));
         let written = mock.bucket().replace("a", vec![1], Some(&version)).unwrap();

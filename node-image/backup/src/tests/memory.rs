@@ -171,9 +171,11 @@ impl Store for Memory {
         bytes: Vec<u8>,
         expected: Option<&Version>,
     ) -> Result<Option<Version>> {
-        self.step(None, |shared| match shared.version(name).as_ref() == expected {
-            true => shared.put(name, bytes).map(|()| shared.version(name)),
-            false => Ok(None),
+        self.step(None, |shared| {
+            if shared.version(name).as_ref() != expected {
+                return Ok(None);
+            }
+            shared.put(name, bytes).map(|()| shared.version(name))
         })
     }
 
