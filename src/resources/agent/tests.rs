@@ -73,3 +73,19 @@ fn a_restore_that_replays_a_shard_requests_its_memory() {
     assert_eq!(request(json!({}), None), 256);
     assert_eq!(request(limit, Some("nightly")), 64);
 }
+
+#[test]
+fn the_egress_policies_of_the_manual_let_the_agent_reach_a_store() {
+    let backup = json!({"shards": 1, "backup": {"destination": {"url": "s3://bucket"}}});
+    let labels = template(&cluster(backup), "")["metadata"]["labels"].take();
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/networking.md");
+    let page = std::fs::read_to_string(page).unwrap().replace("```", "---");
+    let policies = page.split("---").filter(|text| text.contains("policyTypes: [Egress]"));
+    let allows = |text: &str| {
+        let policy: Value = serde_norway::from_str(text.trim_start_matches("yaml")).unwrap();
+        let selector = policy["spec"]["podSelector"]["matchLabels"].as_object().unwrap();
+        selector.iter().all(|(key, value)| labels[key] == *value)
+            && policy["spec"]["egress"].to_string().contains("\"port\":443")
+    };
+    assert_eq!(policies.map(allows).collect::<Vec<_>>(), [false, true]);
+}

@@ -1,5 +1,6 @@
 //! Backups and point-in-time restores of a cluster that scales out and fails over under writes.
 
+mod agent;
 mod faults;
 mod import;
 mod speed;
