@@ -19,6 +19,8 @@ use crate::target::Sink;
 /// Enough to recognize a tar archive.
 const HEAD_BYTES: u64 = 512;
 const CHUNK_BYTES: u64 = 128 << 10;
+/// The end mark that `redis-cli --rdb -` leaves after a snapshot.
+const MARK_BYTES: usize = 40;
 /// An upload may have encrypted a compressed file, and compressed it again.
 const LAYERS_MAX: usize = 3;
 
@@ -90,11 +92,14 @@ fn read_snapshots(
         }
         rdb.finish()?;
         bytes = [rdb.reader.leftover(), &bytes].concat();
+        if bytes.get(..MARK_BYTES).is_some_and(|mark| mark.iter().all(u8::is_ascii_hexdigit)) {
+            bytes.drain(..MARK_BYTES);
+        }
         match Format::of(&bytes) {
             Format::Rdb => {}
             // The commands after an AOF's preamble are its newest writes.
             Format::Refused(AOF) => return Reason::UnsupportedData.fail(format!("{path} {AOF}")),
-            // Such as the end mark that `redis-cli --rdb -` leaves.
+            // Such as padding, which Redis ignores too.
             _ => {
                 return io::copy(&mut input, &mut io::sink())
                     .map(drop)
@@ -246,6 +251,8 @@ mod tests {
             assert_eq!(keys(&file[..]), Ok(KEYS), "{index}");
         }
         assert_eq!(keys(&gzip(&plain).repeat(2)[..]), Ok(2 * KEYS), "two snapshots in one file");
+        let marked = [&plain[..], &[b'a'; 40]].concat();
+        assert_eq!(keys(&marked.repeat(2)[..]), Ok(2 * KEYS), "each with an end mark");
     }
 
     #[test]
