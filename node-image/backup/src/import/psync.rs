@@ -14,6 +14,7 @@ use crate::meter::Meter;
 use crate::net::topology::full_sync;
 use crate::net::{Connection, Requests};
 use crate::restore::Rdb;
+use crate::scratch::is_one_of;
 use crate::target::{Sink, Target};
 
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,6 +30,8 @@ pub(super) struct Psync {
     link: Connection,
     stage: Stage,
     requests: Requests,
+    /// The start of a transaction. It waits for its end, because a forced cutover may come first.
+    transaction: Vec<u8>,
     router: Router,
     /// The replication ID, while the stream can be continued from `offset`.
     history: Option<String>,
@@ -75,6 +78,7 @@ impl Psync {
             link,
             stage: Stage::Header,
             requests: Requests::default(),
+            transaction: Vec::new(),
             router: Router::new(primary)?,
             history: Some(history),
             offset,
@@ -85,9 +89,19 @@ impl Psync {
     }
 
     fn apply(&mut self, bytes: &[u8], primary: &mut Primary, target: &mut Target) -> Result {
-        let applied = self.requests.feed(bytes, |args, raw| {
+        let mut apply = |args: &[&[u8]], raw: &[u8]| {
             self.offset += raw.len() as u64;
             self.router.apply(args, self.offset, primary, target)
+        };
+        let applied = self.requests.feed(bytes, |args, raw| {
+            if self.transaction.is_empty() && !is_one_of(args, &["multi"]) {
+                return apply(args, raw);
+            }
+            self.transaction.extend_from_slice(raw);
+            if is_one_of(args, &["exec"]) {
+                Requests::default().feed(&std::mem::take(&mut self.transaction), &mut apply)?;
+            }
+            Ok(())
         });
         applied.inspect_err(|_| self.history = None)?;
         self.router.recopy(self.offset >= self.goal, primary, target)
@@ -168,7 +182,7 @@ impl Feed for Psync {
             renamed.trim().clone_into(history);
         }
         self.router.resume();
-        (self.link, self.requests) = (link, Requests::default());
+        (self.link, self.requests, self.transaction) = (link, Requests::default(), Vec::new());
         (self.goal, self.heard) = (self.offset, Instant::now());
         Ok(true)
     }

@@ -10,7 +10,7 @@
 //!   an unknown one                            the same; the source names its keys
 //! ```
 //!
-//! Transactions are not kept together, because no client can see the target.
+//! A transaction's requests are sent one by one, because no client can see the target.
 
 mod flush;
 mod recopy;

@@ -95,6 +95,25 @@ fn other_keys_do_not_replace_the_copy_but_the_restored_ones_do() {
 }
 
 #[test]
+fn a_forced_cutover_has_no_part_of_a_transaction() {
+    let mut source = Source::ours(&[]);
+    source.fill("k", 10);
+    // The import waits for the rest of this request for ever.
+    let rewrite = Some(("$4\r\nlast", "$999\r\nla"));
+    let proxy = Relay::start(Rules { backend: source.port, rewrite, ..Rules::default() });
+    let mut import = Import::start(1, job_at(proxy.port));
+    import.until_following();
+    let whole = "MULTI\r\nSET a 1\r\nSET b 1\r\nEXEC\r\n";
+    let cut = "MULTI\r\nSET first 1\r\nSET last 1\r\nEXEC\r\n";
+    source.connect().pipeline([whole, cut].concat().as_bytes(), 8);
+    eventually("the first one arrives", || import.keys() >= 12);
+    source.server.kill();
+    import.until_failure("SourceUnavailable");
+    import.cut_over(forced()).unwrap();
+    assert_eq!([import.nodes[0].ask("EXISTS first"), import.nodes[0].ask("DBSIZE")], ["0", "12"]);
+}
+
+#[test]
 fn a_partial_copy_is_kept_but_not_opened_and_a_refused_force_stays_refused() {
     let mut source = Source::ours(&["--notify-keyspace-events", "EA"]);
     source.fill("k", 3000);
