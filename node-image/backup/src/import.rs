@@ -24,7 +24,7 @@ use holdfast_wire::backup_agent::ImportJob;
 use holdfast_wire::slot::SlotSet;
 
 use crate::error::Result;
-use crate::meter::{Meter, date};
+use crate::meter::{Meter, date, now_ms};
 use crate::net::{Sockets, random_id};
 use crate::target::Target;
 use locate::Source;
@@ -35,6 +35,7 @@ use record::SourceShard;
 use source::Primary;
 
 const IDLE: Duration = Duration::from_millis(2);
+const RECORD_AGE_MS_MAX: i64 = 60_000;
 
 /// A way to copy and follow one primary.
 trait Feed {
@@ -97,10 +98,12 @@ impl<'a> Import<'a> {
         Ok(Self { source, primaries, feeds, target, meter, census, record, libraries, pause: None })
     }
 
-    /// Fails if the source lacks much of what the target holds.
+    /// Fails if the source may have lost data that the target holds.
     pub(crate) fn check_loss(&mut self) -> Result {
         let shards = self.source_shards()?;
-        self.census.check(&self.record, &shards, self.target)
+        self.census.check(&self.record, &shards, self.target)?;
+        let mut primaries = self.primaries.iter_mut();
+        primaries.try_for_each(|one| loss::check_restart(&self.record, one, self.target))
     }
 
     /// Asks the first primary for its data, and waits briefly. True once it arrives.
@@ -194,8 +197,9 @@ impl<'a> Import<'a> {
         let shard = |primary: &mut Primary| {
             let info = primary.info()?;
             let keys = if has_counts { info.keys() } else { 0 };
-            let history = info.text("master_replid").to_owned();
-            Ok(SourceShard { slots: primary.slots.clone(), history, keys })
+            let [history, process] = ["master_replid", "run_id"].map(|one| info.text(one).into());
+            let slots = primary.slots.clone();
+            Ok(SourceShard { slots, history, process, seen_ms: now_ms(), keys })
         };
         self.primaries.iter_mut().map(shard).collect()
     }
@@ -203,7 +207,9 @@ impl<'a> Import<'a> {
     fn update_record(&mut self) -> Result {
         let shards = self.source_shards()?;
         let is_close = |(a, b): (&SourceShard, &SourceShard)| {
-            a.history == b.history && a.keys.abs_diff(b.keys) <= a.keys / 32
+            (&a.history, &a.process) == (&b.history, &b.process)
+                && a.keys.abs_diff(b.keys) <= a.keys / 32
+                && b.seen_ms - a.seen_ms < RECORD_AGE_MS_MAX
         };
         if self.record.shards.is_empty() || !self.record.shards.iter().zip(&shards).all(is_close) {
             self.record.shards = shards;

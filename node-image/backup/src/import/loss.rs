@@ -3,19 +3,27 @@
 //! The source's keys are counted by SCAN, because a proxy's INFO can be wrong. A source that has
 //! kept its replication ID has deleted its keys itself, so it may shrink further than one that has
 //! restarted or failed over. That one may also have been filled again, which a sample shows.
+//!
+//! A restart from a snapshot loses the writes since then, whatever the counts say. So every key of
+//! the copy must still be at such a source.
 
 use std::collections::BTreeSet;
 
 use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::compare::is_same;
 use super::record::{Record, SourceShard};
-use crate::error::{Reason, Result};
+use super::source::{Info, Primary};
+use crate::error::{Error, Reason, Result};
+use crate::meter::now_ms;
+use crate::scratch::shown;
 use crate::target::Target;
 
 const SAMPLE_KEYS: usize = 1000;
 /// The sampled values are fetched whole.
 const BATCH_KEYS: usize = 8;
+const COMPARED_KEYS: usize = 100;
 
 /// The keys of the source.
 pub(super) struct Census {
@@ -95,29 +103,73 @@ impl Census {
                 (own().count() as u64, own().filter(|one| one.1).count() as u64);
             Counts { copied: copied.min(held), found: self.keys(slots), sampled, shared }
         };
-        let is_same = |shard: &SourceShard| {
+        let is_kept = |shard: &SourceShard| {
             !shard.history.is_empty() && now.iter().any(|one| one.history == shard.history)
         };
-        let is_all_same = !old.shards.is_empty() && old.shards.iter().all(is_same);
+        let is_all_same = !old.shards.is_empty() && old.shards.iter().all(is_kept);
         let of_shard = |shard: &SourceShard| {
-            let loss = counts(&shard.slots, shard.keys).loss(is_same(shard))?;
+            let loss = counts(&shard.slots, shard.keys).loss(is_kept(shard))?;
             Some(format!("the source's shard with slot {} {loss}", shard.slots.iter().next()?.0))
         };
         let of_all = counts(&SlotSet::full(), held).loss(is_all_same);
         let loss = of_all.map(|loss| format!("the source {loss}"));
-        let Some(loss) = loss.or_else(|| old.shards.iter().find_map(of_shard)) else {
-            return Ok(());
-        };
-        let (which, or_open) = if old.is_whole {
-            ("copy", "open the cluster with it by kubectl holdfast cutover NAME --force, ")
-        } else {
-            ("incomplete copy", "")
-        };
-        Reason::SourceLostData.fail(format!(
-            "{loss}. The {which} is kept: {or_open}restore the source's data, or give the copy up \
-             with kubectl holdfast reimport NAME"
-        ))
+        let loss = loss.or_else(|| old.shards.iter().find_map(of_shard));
+        loss.map_or(Ok(()), |loss| Err(lost(old, &loss)))
     }
+}
+
+/// Whether the server may have started from a snapshot since `old` was the primary. A failover and
+/// a restart with an append-only file lose only the last moments.
+fn may_be_rewound(old: &SourceShard, info: &Info) -> bool {
+    // A snapshot has the old replication ID too. The uptime may be rounded up.
+    let is_promoted = info.text("master_replid2") == old.history
+        && info.number("uptime_in_seconds") > now_ms().abs_diff(old.seen_ms).div_ceil(1000);
+    info.text("run_id") != old.process && !is_promoted && info.number("aof_enabled") == 0
+}
+
+/// Fails if the primary has restarted, and differs in a key of a complete copy.
+pub(super) fn check_restart(old: &Record, primary: &mut Primary, target: &mut Target) -> Result {
+    let shard = old.shards.iter().find(|shard| old.is_whole && shard.slots == primary.slots);
+    let info = primary.info()?;
+    if !shard.is_some_and(|shard| may_be_rewound(shard, &info)) {
+        return Ok(());
+    }
+    let address = primary.server.address.clone();
+    let differs = |key: &[u8]| {
+        let key = shown(&[key]);
+        let why = format!("{address} has restarted or was replaced, and may have lost writes");
+        lost(old, &format!("{why}: its key {key} is missing or differs from the copy"))
+    };
+    for db in 0..target.databases() {
+        target.scan(db, None, |target, mut keys| {
+            keys.retain(|key| primary.owns(key));
+            keys.chunks(COMPARED_KEYS).try_for_each(|keys| {
+                let mut copies = target.fetch(db, keys)?.into_iter();
+                primary.dump(db, keys, |key, original, _| {
+                    let now_ms = now_ms();
+                    match (copies.next().flatten(), original) {
+                        (None, _) => Ok(()),
+                        (Some((_, Some(expiry_ms))), _) if expiry_ms <= now_ms => Ok(()),
+                        (Some(copy), Some(original)) if is_same(&copy, &original, now_ms) => Ok(()),
+                        _ => Err(differs(key)),
+                    }
+                })
+            })
+        })?;
+    }
+    Ok(())
+}
+
+fn lost(old: &Record, loss: &str) -> Error {
+    let (which, or_open) = if old.is_whole {
+        ("copy", "open the cluster with it by kubectl holdfast cutover NAME --force, ")
+    } else {
+        ("incomplete copy", "")
+    };
+    Reason::SourceLostData.error(format!(
+        "{loss}. The {which} is kept: {or_open}restore the source's data, or give the copy up with \
+         kubectl holdfast reimport NAME"
+    ))
 }
 
 #[cfg(test)]

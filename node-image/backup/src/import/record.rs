@@ -36,6 +36,9 @@ pub(super) struct SourceShard {
     pub(super) slots: SlotSet,
     /// Its replication ID.
     pub(super) history: String,
+    /// Its run ID, and a Unix time at which that process was the primary.
+    pub(super) process: String,
+    pub(super) seen_ms: i64,
     /// About how many of its keys the copy has, or 0 if that is unknown.
     pub(super) keys: u64,
 }

@@ -178,6 +178,31 @@ fn a_replica_that_is_behind_is_not_paused_and_the_primary_is_released() {
 }
 
 #[test]
+#[ignore = "needs tests/compat/suites/fetch redis-8.8.0"]
+fn a_promoted_replica_is_copied_again_but_a_restart_from_its_snapshot_is_not() {
+    let primary = Source::release(REDIS, &[]);
+    primary.fill("k", 100);
+    let mut replica = replica_of(REDIS, &primary, &[]);
+    eventually("it is older than the copy", || replica.info("uptime_in_seconds") == "2");
+    let endpoint = Relay::start(Rules { backend: primary.port, ..Rules::default() });
+    let mut import = Import::start(1, job_at(endpoint.port));
+    import.until_following();
+    import.agent.kill();
+    assert_eq!([replica.ask("REPLICAOF NO ONE"), replica.ask("SET k0 new")], ["OK"; 2]);
+    endpoint.change(|rules| rules.backend = replica.port);
+    import.restart_agent();
+    import.until_following();
+
+    // The snapshot has the replication ID, so the restart looks much like a promotion.
+    assert_eq!([replica.ask("SAVE"), replica.ask("SET late 1")], ["OK"; 2]);
+    eventually("it arrives", || import.keys() == 101);
+    replica.server.add_args(&["--replicaof", "no", "one"]);
+    replica.server.restart();
+    assert!(import.until_failure("SourceLostData").contains("has restarted"));
+    assert_eq!(import.keys(), 101);
+}
+
+#[test]
 fn a_cutover_notices_that_the_endpoint_has_moved() {
     let (old, new) = (Source::ours(&[]), Source::ours(&[]));
     old.fill("k", 100);

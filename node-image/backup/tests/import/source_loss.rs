@@ -95,6 +95,42 @@ fn other_keys_do_not_replace_the_copy_but_the_restored_ones_do() {
 }
 
 #[test]
+fn a_source_that_restarts_from_an_older_snapshot_does_not_replace_the_copy() {
+    for write in ["SET late 1", "SET k7 newer"] {
+        let (mut source, mut import) = following(200);
+        assert_eq!([source.ask("SAVE"), source.ask(write)], ["OK"; 2]);
+        load_library(&mut source.connect(), "late");
+        eventually("it arrives", || import.nodes[1].ask("FUNCTION LIST").contains("late"));
+        let original = content::of(&source, &[]);
+        source.server.kill();
+        source.server.restart();
+        assert!(import.until_failure("SourceLostData").contains("has restarted"));
+        import.cut_over(forced()).unwrap();
+        assert_same(write, &import.content(&[]), &original);
+    }
+}
+
+#[test]
+fn a_source_that_restarts_with_all_its_data_is_followed_again() {
+    for has_aof in ["no", "yes"] {
+        let mut source = Source::ours(&["--appendonly", has_aof, "--appendfsync", "always"]);
+        source.fill("k", 200);
+        assert_eq!(source.ask("SET brief 1 PX 2000"), "OK");
+        let mut import = Import::start(2, source.job());
+        import.until_following();
+        import.agent.kill();
+        eventually("the key expires", || source.ask("EXISTS brief") == "0");
+        let write = if has_aof == "yes" { "SET k7 newer" } else { "SAVE" };
+        assert_eq!(source.ask(write), "OK");
+        source.server.restart();
+        import.restart_agent();
+        import.until_following();
+        import.cut_over(Cutover::default()).unwrap();
+        assert_same(write, &import.content(&[]), &content::of(&source, &[]));
+    }
+}
+
+#[test]
 fn a_forced_cutover_has_no_part_of_a_transaction() {
     let mut source = Source::ours(&[]);
     source.fill("k", 10);
