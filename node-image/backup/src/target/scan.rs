@@ -5,6 +5,10 @@ use holdfast_wire::slot::Slot;
 
 use super::Target;
 use crate::error::Result;
+use crate::net::text;
+
+const TOO_OLD: &str = "the node is too old to list its keys; update it with kubectl holdfast \
+                       restart, or give the copy up with kubectl holdfast reimport";
 
 impl Target {
     /// Visits every key of a database, or of one slot, at least once. `visit` may delete keys.
@@ -21,13 +25,17 @@ impl Target {
             while let Some(cursor) = next {
                 self.flush()?;
                 let node = &mut self.primaries[index].node;
-                let reply = node.call(&[
+                let reply = node.try_call(&[
                     "HOLDFAST",
                     "LOAD-SCAN",
                     &db.to_string(),
                     &cursor.to_string(),
                     &slot,
                 ])?;
+                if text(&reply).starts_with("ERR unknown") {
+                    return Err(node.error(TOO_OLD));
+                }
+                let reply = node.check(reply)?;
                 let Some([Value::Integer(cursor), Value::Array(keys)]) = reply.as_array() else {
                     return Err(node.error("invalid reply to LOAD-SCAN"));
                 };
