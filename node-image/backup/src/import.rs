@@ -2,7 +2,8 @@
 //!
 //! One thread serves all primaries of the source in turn, each through a [`Feed`]. After an error
 //! or a failover, replication streams are resumed if possible. Otherwise the attempt ends. The next
-//! one deletes the copy only once the source has passed the check for lost data and is delivering.
+//! one changes the copy only once the source has passed the check for lost data and is delivering.
+//! It writes over a complete copy, because the source may be lost before the new one is complete.
 
 mod compare;
 mod cutover;
@@ -78,6 +79,8 @@ pub(crate) struct Import<'a> {
     pub(crate) record: Record,
     /// The libraries in the target. The first one is the record.
     libraries: Vec<Arc<[u8]>>,
+    /// Those of the copy that is being overwritten.
+    older_libraries: Vec<Arc<[u8]>>,
     pause: Option<Pause>,
 }
 
@@ -94,8 +97,18 @@ impl<'a> Import<'a> {
         let mut source = Source::new(job, peers, sockets);
         let mut primaries = source.primaries()?;
         let census = preflight::check(&mut primaries, target)?;
-        let (feeds, libraries) = (Vec::new(), Vec::new());
-        Ok(Self { source, primaries, feeds, target, meter, census, record, libraries, pause: None })
+        Ok(Self {
+            source,
+            primaries,
+            feeds: Vec::new(),
+            target,
+            meter,
+            census,
+            record,
+            libraries: Vec::new(),
+            older_libraries: Vec::new(),
+            pause: None,
+        })
     }
 
     /// Fails if the source may have lost data that the target holds.
@@ -115,7 +128,7 @@ impl<'a> Import<'a> {
         Ok(self.feeds.iter().all(|feed| feed.is_delivering()))
     }
 
-    /// Deletes what the target holds. `recopy` is the user's consent that this uses up.
+    /// Begins to replace what the target holds. `recopy` is the user's consent that this uses up.
     pub(crate) fn replace_copy(&mut self, recopy: Option<String>) -> Result {
         // These connections have seen the keys, so the feed has not reached a restarted server.
         self.source.check(&mut self.primaries)?;
@@ -123,8 +136,18 @@ impl<'a> Import<'a> {
         // The status would otherwise hide why an import starts again and again.
         let after = self.meter.read().failure.map(|one| format!(" again, after: {}", one.message));
         let step = format!("copying {address}{}", after.unwrap_or_default());
-        self.record = Record { id: random_id()?, recopy, address, ..Record::default() };
-        self.target.clear()?;
+        let old = &self.record;
+        let is_given_up = recopy.is_some() && recopy != old.recopy || old.address != address;
+        let has_older = old.can_open() && !is_given_up && self.target.keep()?;
+        let id = if has_older { old.id.clone() } else { random_id()? };
+        self.record = Record { id, has_older, recopy, address, ..Record::default() };
+        if has_older {
+            let stored = self.target.stored_libraries()?.into_iter().flatten();
+            let others = stored.filter(|library| Record::parse(library).is_none());
+            self.older_libraries = others.map(Arc::from).collect();
+        } else {
+            self.target.clear()?;
+        }
         self.meter.start(self.census.keys(&SlotSet::full()), step);
         self.update_record()
     }
@@ -193,10 +216,14 @@ impl<'a> Import<'a> {
 
     fn source_shards(&mut self) -> Result<Vec<SourceShard>> {
         // A single shard is judged by the target's own count.
-        let has_counts = self.is_copied() && self.primaries.len() > 1;
+        let (is_copied, is_single) = (self.is_copied(), self.primaries.len() == 1);
         let shard = |primary: &mut Primary| {
             let info = primary.info()?;
-            let keys = if has_counts { info.keys() } else { 0 };
+            let keys = match (is_single, is_copied) {
+                (false, true) => info.keys(),
+                (false, false) if self.record.has_older => self.census.keys(&primary.slots),
+                _ => 0,
+            };
             let [history, process] = ["master_replid", "run_id"].map(|one| info.text(one).into());
             let slots = primary.slots.clone();
             Ok(SourceShard { slots, history, process, seen_ms: now_ms(), keys })
@@ -216,6 +243,7 @@ impl<'a> Import<'a> {
         }
         self.record.peers.clone_from(&self.source.peers);
         self.record.is_whole = self.is_copied();
+        self.record.has_older &= !self.record.is_whole;
         self.save()
     }
 
@@ -223,6 +251,9 @@ impl<'a> Import<'a> {
     pub(crate) fn save(&mut self) -> Result {
         let mut sources = vec![self.record.library().into()];
         sources.extend(self.feeds.iter().flat_map(|feed| feed.libraries()));
+        if self.record.has_older {
+            sources.extend_from_slice(&self.older_libraries);
+        }
         if sources != self.libraries {
             self.target.replace_libraries(&sources)?;
             self.libraries = sources;

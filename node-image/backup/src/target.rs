@@ -1,9 +1,10 @@
 //! Writes to the primaries of a cluster that is closed to clients.
 //!
-//! Any error ends the load, and the next one starts by deleting everything. So a failover or a
+//! Any error ends the load, and the next one writes everything again. So a failover or a
 //! slot migration of the target cannot lose a write unnoticed.
 
 mod scan;
+mod stale;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +16,13 @@ use holdfast_store::rdb::{
 use holdfast_store::value::Value;
 use holdfast_wire::log_mark::Position;
 use holdfast_wire::resp::request::encode_into;
-use holdfast_wire::slot::{SLOTS, key_slot};
+use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
 
 use crate::error::{Error, Reason, Result};
 use crate::net::topology::{Shard, unserved};
 use crate::net::{Connection, Nodes};
 use crate::scratch::{Scratch, limits, shown};
+use stale::Stale;
 
 const BATCH_BYTES: usize = 128 << 10;
 const UNANSWERED_MAX: usize = 16;
@@ -115,6 +117,7 @@ pub(crate) struct Target {
     owners: Vec<usize>,
     /// Collects the function libraries, which go to every primary.
     functions: Scratch,
+    stale: Stale,
 }
 
 fn libraries_of(node: &mut Connection) -> Result<Vec<Vec<u8>>> {
@@ -152,7 +155,12 @@ impl Target {
             });
         }
 
-        Ok(Self { primaries, owners, functions: Scratch::new(0)? })
+        Ok(Self {
+            primaries,
+            owners,
+            functions: Scratch::new(0)?,
+            stale: Stale::of(SlotSet::new()),
+        })
     }
 
     /// Deletes all keys and functions. This must precede any write.
@@ -279,6 +287,7 @@ impl Target {
 
 impl Sink for Target {
     fn put(&mut self, db: usize, key: &[u8], value: &Value, expiry_ms: Option<i64>) -> Result {
+        self.stale.renew(db, key);
         let at = IntText::new(expiry_ms.map_or(0, |at_ms| at_ms.max(1)));
         match (value, expiry_ms) {
             (Value::String(string), None) => self.write(db, key, &[b"SET", key, &string.text()]),

@@ -117,6 +117,15 @@ const SUBCOMMANDS: &[Command] = &[
         ..SUB
     },
     Command {
+        name: "load-continue",
+        arity: 2,
+        flags: SUB.flags.and(Flags::WRITE),
+        complexity: "O(1)",
+        summary: "Starts an import on this connection that keeps the data.",
+        handler: agent::begin,
+        ..SUB
+    },
+    Command {
         name: "load",
         arity: 3,
         flags: SUB.flags.and(Flags::WRITE).and(Flags::DENYOOM).and(Flags::SKIP_SLOWLOG),

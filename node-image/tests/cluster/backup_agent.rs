@@ -75,7 +75,7 @@ fn a_load_gives_a_user_no_more_than_its_rules_allow() {
         ("~app:* +@all", &["LOAD-BEGIN", "LOAD x", "LOAD-DUMP 0 k", "LOAD-END"][..]),
         ("~* +@read +@write +@slow", &["LOAD-BEGIN", "LOAD x", "LOAD-DUMP 0 k", "LOAD-END"]),
         ("~* +@all -flushall -dump -scan", &["LOAD-BEGIN", "LOAD-DUMP 0 k", "LOAD-SCAN 0 0 -1"]),
-        ("~* +@all -function", &["LOAD-BEGIN"]),
+        ("~* +@all -function", &["LOAD-BEGIN", "LOAD-CONTINUE"]),
     ] {
         let mut user = log_in(node, rules);
         for request in requests {

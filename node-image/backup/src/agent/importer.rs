@@ -41,7 +41,7 @@ pub(super) fn attempt(
     target: &mut Target,
 ) -> Result<Option<String>> {
     let record = Record::read(target)?;
-    let (is_whole, is_over) = (record.is_whole.into(), false.into());
+    let (is_whole, is_over) = (record.can_open().into(), false.into());
     let importer = Importer { agent, job, sockets: Sockets::default(), is_whole, is_over };
     {
         let refused = &mut lock(&agent.state).refused_cutover;
@@ -58,7 +58,12 @@ pub(super) fn attempt(
         return result;
     }
     let keys = target.finish()?;
-    Ok(Some(format!("kept {keys} keys as they were, without comparing them with the source")))
+    let mut summary =
+        format!("kept {keys} keys as they were, without comparing them with the source");
+    if Record::read(target)?.has_older {
+        summary += "; a new copy was interrupted, so some keys are older than others";
+    }
+    Ok(Some(summary))
 }
 
 impl Importer<'_> {
@@ -134,7 +139,11 @@ impl Importer<'_> {
             Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
             Ok(None) => import.save()?,
             // This copy cannot be completed. The error of the attempt says more than one from here.
-            Err(Reason::TargetTooSmall | Reason::UnsupportedData) if !import.record.is_whole => {
+            // An older copy that overfills the cluster cannot be opened either.
+            Err(reason @ (Reason::TargetTooSmall | Reason::UnsupportedData))
+                if !import.record.is_whole
+                    && (reason == Reason::TargetTooSmall || !import.record.has_older) =>
+            {
                 let _ = Target::connect(&self.agent.nodes).and_then(|mut target| target.clear());
             }
             Err(_) => drop(import.save()),

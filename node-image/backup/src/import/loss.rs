@@ -129,7 +129,7 @@ fn may_be_rewound(old: &SourceShard, info: &Info) -> bool {
 
 /// Fails if the primary has restarted, and differs in a key of a complete copy.
 pub(super) fn check_restart(old: &Record, primary: &mut Primary, target: &mut Target) -> Result {
-    let shard = old.shards.iter().find(|shard| old.is_whole && shard.slots == primary.slots);
+    let shard = old.shards.iter().find(|shard| old.can_open() && shard.slots == primary.slots);
     let info = primary.info()?;
     if !shard.is_some_and(|shard| may_be_rewound(shard, &info)) {
         return Ok(());
@@ -161,7 +161,7 @@ pub(super) fn check_restart(old: &Record, primary: &mut Primary, target: &mut Ta
 }
 
 fn lost(old: &Record, loss: &str) -> Error {
-    let (which, or_open) = if old.is_whole {
+    let (which, or_open) = if old.can_open() {
         ("copy", "open the cluster with it by kubectl holdfast cutover NAME --force, ")
     } else {
         ("incomplete copy", "")

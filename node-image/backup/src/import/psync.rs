@@ -142,6 +142,7 @@ impl Feed for Psync {
                 let rest =
                     rdb.reader.leftover().get(*mark_bytes..).filter(|_| rdb.reader.is_ended());
                 if let Some(rest) = rest.map(<[u8]>::to_vec) {
+                    primary.end_copy(target)?;
                     self.stage = Stage::Stream;
                     self.apply(&rest, primary, target)?;
                 }

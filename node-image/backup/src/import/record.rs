@@ -19,6 +19,8 @@ pub(crate) struct Record {
     pub(crate) id: String,
     /// The first copy was completed.
     pub(crate) is_whole: bool,
+    /// It is incomplete, but the other keys are those of an older copy that was complete.
+    pub(crate) has_older: bool,
     /// The consent to copy again that this copy has used up.
     pub(crate) recopy: Option<String>,
     /// The last refused cutover. It must not be tried again.
@@ -54,10 +56,17 @@ impl Record {
         let find = |libraries: Vec<Vec<u8>>| libraries.iter().find_map(|one| Self::parse(one));
         let all: Vec<_> = target.stored_libraries()?.into_iter().map(find).collect();
         let mut record = all.iter().flatten().next().cloned().unwrap_or_default();
-        record.is_whole = all
-            .iter()
-            .all(|one| one.as_ref().is_some_and(|one| one.is_whole && one.id == record.id));
+        let every = |holds: fn(&Self) -> bool| {
+            all.iter().all(|one| one.as_ref().is_some_and(|one| holds(one) && one.id == record.id))
+        };
+        let (is_whole, can_open) = (every(|one| one.is_whole), every(Self::can_open));
+        (record.is_whole, record.has_older) = (is_whole, can_open && !is_whole);
         Ok(record)
+    }
+
+    /// Whether the target has a version of every key.
+    pub(crate) fn can_open(&self) -> bool {
+        self.is_whole || self.has_older
     }
 
     pub(crate) fn parse(library: &[u8]) -> Option<Self> {

@@ -156,7 +156,10 @@ impl Feed for Scan {
                 Some((db, keys)) => {
                     meter.add(keys.len() as u64, self.copy(db, &keys, primary, target)?);
                 }
-                None => self.cursor = None,
+                None => {
+                    primary.end_copy(target)?;
+                    self.cursor = None;
+                }
             }
         }
         let Some(&(db, _)) = self.copying.first() else { return Ok(self.cursor.is_some()) };

@@ -9,7 +9,7 @@ use holdfast_wire::slot::{SlotSet, key_slot};
 
 use crate::error::{Error, Result};
 use crate::net::{Connection, text};
-use crate::target::{Entry, decode};
+use crate::target::{Entry, Target, decode};
 
 /// Databases are probed in groups of this size, up to a limit for proxies that accept any number.
 const PROBED_AT_ONCE: usize = 16;
@@ -101,6 +101,13 @@ impl Primary {
 
     pub(super) fn info(&mut self) -> Result<Info> {
         Info::of(&mut self.server)
+    }
+
+    /// Deletes what is left of an older copy of its keys.
+    pub(super) fn end_copy(&mut self, target: &mut Target) -> Result {
+        // This connection has seen the keys, so the copy is not that of a restarted server.
+        self.info()?;
+        target.sweep(&self.slots)
     }
 
     pub(super) fn owns(&self, key: &[u8]) -> bool {

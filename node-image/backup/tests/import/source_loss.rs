@@ -172,6 +172,46 @@ fn a_partial_copy_is_kept_but_not_opened_and_a_refused_force_stays_refused() {
 }
 
 #[test]
+fn a_source_that_dies_during_a_new_copy_leaves_every_key() {
+    let mut source = Source::ours(&["--notify-keyspace-events", "EA"]);
+    source.fill("k", 3000);
+    load_library(&mut source.connect(), "first");
+    let proxy = Relay::start(Rules { backend: source.port, ..Rules::default() });
+    let mut import = Import::start(2, ImportJob { scan_only: true, ..job_at(proxy.port) });
+    import.until_following();
+    let original = content::of(&source, &[]);
+    proxy.change(|rules| rules.delay = Duration::from_millis(50));
+    import.restart_agent();
+    import.until("some keys have arrived again", |state| state.load.done > 300);
+    source.server.kill();
+    import.until_failure("SourceUnavailable");
+    import.restart_agent();
+    assert!(import.cut_over(forced()).unwrap().contains("some keys are older"));
+    assert_same("import", &import.content(&[]), &original);
+}
+
+#[test]
+fn a_new_copy_leaves_nothing_of_the_old_one() {
+    for scan_only in [false, true] {
+        let source = Source::ours(&["--notify-keyspace-events", "EA"]);
+        source.fill("k", 300);
+        source.ask("RPUSH list a b");
+        load_library(&mut source.connect(), "first");
+        let mut import = Import::start(2, ImportJob { scan_only, ..source.job() });
+        import.until_following();
+        import.agent.kill();
+        for write in ["DEL k1 k2 k3 k4 list", "SET list text", "SADD k4 a", "FUNCTION FLUSH"] {
+            assert!(!source.ask(write).starts_with('-'));
+        }
+        import.restart_agent();
+        import.until_following();
+        import.cut_over(Cutover::default()).unwrap();
+        assert_same("import", &import.content(&[]), &content::of(&source, &[]));
+        assert_eq!(import.copies(), 2);
+    }
+}
+
+#[test]
 fn a_copy_of_which_a_shard_is_lost_is_not_opened() {
     let (mut source, mut import) = following(100);
     source.server.kill();
@@ -233,9 +273,17 @@ fn one_small_shard_that_restarts_empty_is_noticed() {
         eventually("it serves", || node.ask("CLUSTER INFO").contains("state:ok"));
         node.fill("k", 2000);
     }
-    let import = Import::start(1, large.job());
+    let mut import = Import::start(1, large.job());
     import.until_following();
+    // A new copy deletes the keys that each shard has deleted, and no others.
+    import.agent.kill();
+    for node in [&large, &small] {
+        assert_eq!(node.ask(&format!("DEL {}", node.ask("RANDOMKEY"))), "1");
+    }
+    import.restart_agent();
+    import.until_following();
+    assert_eq!(import.keys(), 1998);
     small.server.restart();
     assert!(import.until_failure("SourceLostData").contains("shard with slot 0 has 0 keys"));
-    assert_eq!(import.keys(), 2000);
+    assert_eq!(import.keys(), 1998);
 }

@@ -37,12 +37,16 @@ pub(super) fn position(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     DONE
 }
 
-/// `HOLDFAST LOAD-BEGIN`
-pub(super) fn begin(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
+/// `HOLDFAST LOAD-BEGIN` and `HOLDFAST LOAD-CONTINUE`
+pub(super) fn begin(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     // A refusal must not end the load that is in progress.
     acl::check_implied(ctx.core, ctx.client, "flushall")?;
     acl::check_implied(ctx.core, ctx.client, "function|flush")?;
-    bootstrap::begin(ctx.core, ctx.client)?;
+    if args[1].eq_ignore_ascii_case(b"load-continue") {
+        bootstrap::take_over(ctx.core, ctx.client)?;
+    } else {
+        bootstrap::begin(ctx.core, ctx.client)?;
+    }
     ctx.reply.ok();
     DONE
 }

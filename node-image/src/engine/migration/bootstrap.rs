@@ -37,10 +37,16 @@ pub(crate) fn check(core: &Core) -> Result<(), CommandError> {
     }
 }
 
-/// Deletes all keys and functions, and makes this connection the one that loads.
-pub(crate) fn begin(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
+/// Makes this connection the one that loads.
+pub(crate) fn take_over(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
     check(core)?;
     core.migrations.bootstrap = Some(Load { client, input: Vec::new(), parser: Parser::new() });
+    Ok(())
+}
+
+/// Also deletes all keys and functions.
+pub(crate) fn begin(core: &mut Core, client: ClientId) -> Result<(), CommandError> {
+    take_over(core, client)?;
     feed(core, client, b"FLUSHALL ASYNC\r\nFUNCTION FLUSH\r\n")
 }
 

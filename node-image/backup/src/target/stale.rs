@@ -1,0 +1,62 @@
+//! Writes a new copy over an old one, so that the cluster has every key at all times.
+
+use holdfast_wire::slot::{SLOTS, SlotSet, key_slot};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Target;
+use crate::error::Result;
+use crate::net::text;
+
+/// The slots that may have keys of the old copy, and the hashes of their keys in the new one.
+pub(super) struct Stale {
+    slots: SlotSet,
+    renewed: Vec<u64>,
+}
+
+impl Stale {
+    pub(super) fn of(slots: SlotSet) -> Self {
+        Self { slots, renewed: Vec::new() }
+    }
+
+    pub(super) fn renew(&mut self, db: usize, key: &[u8]) {
+        if self.slots.contains(key_slot(key)) {
+            self.renewed.push(xxh3_64_with_seed(key, db as u64));
+        }
+    }
+}
+
+impl Target {
+    /// Takes the place of [`Target::clear`], and deletes nothing. False if a node is too old.
+    pub(crate) fn keep(&mut self) -> Result<bool> {
+        for primary in &mut self.primaries {
+            let reply = primary.node.try_call(&["HOLDFAST", "LOAD-CONTINUE"])?;
+            if text(&reply).starts_with("ERR unknown") {
+                return Ok(false);
+            }
+            primary.node.check(reply)?;
+        }
+        self.stale = Stale::of(SlotSet::full());
+        Ok(true)
+    }
+
+    /// Deletes the keys of these slots that only the old copy has. The slots must be all that have
+    /// been written since the last sweep.
+    pub(crate) fn sweep(&mut self, slots: &SlotSet) -> Result {
+        let slots = self.stale.slots.intersection(slots);
+        let rest = Stale::of(self.stale.slots.difference(&slots));
+        let mut renewed = std::mem::replace(&mut self.stale, rest).renewed;
+        renewed.sort_unstable();
+        let parts =
+            if slots.len() == SLOTS { vec![None] } else { slots.iter().map(Some).collect() };
+        for db in 0..self.databases() {
+            for slot in &parts {
+                self.scan(db, *slot, |target, mut keys| {
+                    let hash = |key: &[u8]| xxh3_64_with_seed(key, db as u64);
+                    keys.retain(|key| renewed.binary_search(&hash(key)).is_err());
+                    keys.iter().try_for_each(|key| target.replace(db, key, None))
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
