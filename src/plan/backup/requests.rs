@@ -22,7 +22,8 @@ pub(super) fn can_serve(context: &Context<'_>, backup: &RedisBackup) -> bool {
 
 /// Whether the store must exempt the backup from retention. `None` leaves it as it is.
 pub(super) fn keep(backup: &RedisBackup) -> Option<bool> {
-    let is_stored = backup.status.as_ref().is_some_and(|status| status.completed_at.is_some());
+    let is_stored = backup.phase() == BackupPhase::Completed
+        || backup.status.as_ref().is_some_and(|status| status.completed_at.is_some());
     backup.keep_request().filter(|_| is_stored && backup.phase() != BackupPhase::Expired)
 }
 

@@ -36,7 +36,13 @@ pub(super) fn of(context: &Context<'_>, backup: &RedisBackup) -> RedisBackupStat
     }
     let state = context.observed.backups.state().filter(|_| is_in_store(context, &status));
     if let Some(stored) = state.and_then(|state| state.backups.as_ref()) {
-        status.kept = stored.get(&backup.id()).is_some_and(|stored| stored.is_kept);
+        let stored = stored.get(&backup.id());
+        status.kept = stored.is_some_and(|stored| stored.is_kept);
+        // A backup can complete before the agent has listed the store.
+        if let Some(stored) = stored.filter(|_| status.phase == BackupPhase::Completed) {
+            status.completed_at.get_or_insert(second_of(stored.completed_ms));
+            status.size_bytes.get_or_insert(stored.stored_bytes as i64);
+        }
     }
     RedisBackupStatus { refusal: refusal(context, backup, &status), ..status }
 }

@@ -126,6 +126,18 @@ fn a_backup_stays_kept_without_its_annotation_and_is_not_deleted_from_another_st
 }
 
 #[test]
+fn a_backup_that_completed_before_the_store_was_listed_can_be_kept() {
+    let mut world = archiving();
+    world.annotate_backup("a", "keep", None);
+    run(&mut world, 8);
+    world.agent.objects.get_mut("a").unwrap().status.as_mut().unwrap().completed_at = None;
+    world.annotate_backup("a", "keep", Some("true"));
+    run(&mut world, 4);
+    assert!(world.agent.store["a."].is_kept);
+    assert!(world.agent.objects["a"].status.as_ref().unwrap().completed_at.is_some());
+}
+
+#[test]
 fn an_idle_archive_does_not_lag_and_a_missing_key_is_reported() {
     let mut world = archiving();
     let now_ms = world.now_ms;
