@@ -46,6 +46,9 @@ enum Command {
         /// The name or the ID of the backup.
         #[arg(long)]
         backup: String,
+        /// Delete it even if it is kept.
+        #[arg(long)]
+        force: bool,
     },
     /// Run the agent. The operator starts this.
     #[command(hide = true)]
@@ -112,10 +115,10 @@ fn run(command: Command) -> Result {
             println!("{}", restore::verify(&store, &selection, &Meter::default())?);
             Ok(())
         }
-        Command::Delete { store, cluster, backup } => {
+        Command::Delete { store, cluster, backup, force } => {
             let (location, backup) = (store.into(), Some(backup));
             let job = RecoveryJob { location, cluster, backup, target_ms: None };
-            delete(&restore::find_cluster(&job)?, job.backup.as_deref())
+            delete(&restore::find_cluster(&job)?, job.backup.as_deref(), force)
         }
         Command::Agent { settings, bind, .. } => {
             let settings: Settings = serde_json::from_str(&settings)
@@ -160,8 +163,19 @@ fn list(location: &Location) -> Result {
     Ok(())
 }
 
-fn delete(store: &dyn Store, name: Option<&str>) -> Result {
+fn delete(store: &dyn Store, name: Option<&str>, force: bool) -> Result {
+    let ids = store.backup_ids()?.into_iter().map(|(id, _)| id);
+    let ids: Vec<String> = ids.filter(|id| restore::is_meant(id, name)).collect();
+    if ids.len() > 1 {
+        return Reason::BackupNotFound.fail(format!(
+            "several backups have that name; set --backup to: {}",
+            ids.join(" or ")
+        ));
+    }
     let Selection::Backup(backup) = restore::select(store, name, None)? else { return Ok(()) };
+    if backup.is_kept && !force {
+        return Reason::InvalidSettings.fail(format!("backup {} is kept; add --force", backup.id));
+    }
     let (catalog, manifest) = (History::read(store)?.history.catalog, Manifest::name(&backup.id));
     store.delete(std::slice::from_ref(&manifest))?;
     if store.document::<Manifest>(&manifest)?.is_some() {

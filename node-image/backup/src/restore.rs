@@ -8,7 +8,7 @@ mod replay;
 mod select;
 
 pub(crate) use files::{read_file, read_files};
-pub(crate) use select::{Selection, clusters, find_cluster, select};
+pub(crate) use select::{Selection, clusters, find_cluster, is_meant, select};
 
 use holdfast_store::rdb::{AUX_SKIPPED, Item, Reader};
 use holdfast_store::value::Value;

@@ -39,6 +39,8 @@ pub(crate) trait Store: Send + Sync {
     fn version(&self, name: &str) -> Result<Option<Version>>;
     /// The first `limit` objects below a directory whose names are greater than `after`, in order.
     fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<Listed>>;
+    /// False for a directory, of which a short listing costs as much as a long one.
+    fn lists_in_pages(&self) -> bool;
     /// It is no error if an object is not found.
     fn delete(&self, names: &[String]) -> Result;
     /// The keys as they are now.

@@ -20,6 +20,8 @@ const LINGER_MS: i64 = 2000;
 const IDLE_BYTES_MAX: usize = 256 << 10;
 const JOURNAL_BYTES_MAX: usize = 4 << 20;
 const JOURNAL_ENTRIES_MAX: u64 = 200;
+/// A journal whose key is missing is read again after this time.
+const LOCKED_MS: i64 = 60_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
@@ -46,6 +48,8 @@ pub(super) struct Stored {
     version: Option<Option<Version>>,
     /// When the agent learned that another one has claimed the catalog.
     replaced_ms: Option<i64>,
+    /// When and why the journal could not be decrypted.
+    locked: Option<(i64, Error)>,
     /// The number of the last journal entry, and that number at the checkpoint.
     entry: u64,
     checkpoint_entry: u64,
@@ -84,10 +88,11 @@ impl Archive {
         let key = store.keys()?.current();
         stored.needs_checkpoint |= key != stored.key && stored.entry > stored.checkpoint_entry;
         stored.key = key;
-        if stored.needs_checkpoint || self.pending_bytes() >= JOURNAL_BYTES_MAX {
+        let mut live = lock(&self.live);
+        if stored.needs_checkpoint || live.history.tail_bytes() >= JOURNAL_BYTES_MAX {
+            drop(live);
             return self.checkpoint(store, stored, now);
         }
-        let mut live = lock(&self.live);
         let (catalog, entry) = (live.history.catalog.clone(), live.history.next_entry());
         let lengths: Vec<usize> = live.history.tail.iter().map(|one| one.bytes.len()).collect();
         let new_bytes = live.history.tail.iter().map(|one| one.bytes.len() - one.journaled).max();
@@ -134,6 +139,10 @@ impl Archive {
         if stored.replaced_ms.is_some_and(|at_ms| !now.has_mandate_since(at_ms)) {
             return Err(replaced());
         }
+        stored.locked.take_if(|(at_ms, _)| !(0..LOCKED_MS).contains(&(now.now_ms - *at_ms)));
+        if let Some((_, error)) = &stored.locked {
+            return Err(error.clone());
+        }
         let (version, mut catalog) = read_checkpoint(store)?;
         // Owners sort by their term. It includes the time, because 0.2.0 drops it from the catalog.
         let term = catalog.owner.split('-').next().and_then(|term| term.parse::<i64>().ok());
@@ -143,10 +152,20 @@ impl Archive {
         if is_needed {
             claimed = store.replace(CATALOG, to_document(CATALOG, &catalog)?, version.as_ref());
         }
-        // Retention needs the history also if the store is full.
+        // Retention needs the history also if the store is full, but reading it once is enough.
+        if claimed.is_err() && stored.version == Some(version) {
+            return claimed.map(|_| false);
+        }
         let Found { checkpoint, version, history, unreadable } = History::read(store)?;
         match &unreadable {
-            Some(error) if error.reason != Reason::CorruptObject => return Err(error.clone()),
+            Some(error) if error.reason != Reason::CorruptObject => {
+                let error = error.reason.error(format!(
+                    "{error}. If the key is lost, delete the directory {JOURNAL} in the store, \
+                     which gives up the last minutes of the archive"
+                ));
+                stored.locked = Some((now.now_ms, error.clone()));
+                return Err(error);
+            }
             Some(error) => tracing::warn!("The archive continues before a lost entry: {error}."),
             None => {}
         }

@@ -147,7 +147,7 @@ fn whole_second(at_ms: i64) -> i64 {
 }
 
 /// Whether a backup has this name or ID. Without one, each backup is meant.
-fn is_meant(id: &str, backup: Option<&str>) -> bool {
+pub(crate) fn is_meant(id: &str, backup: Option<&str>) -> bool {
     backup.is_none_or(|name| id == name || id.rsplit_once('.').is_some_and(|(own, _)| own == name))
 }
 

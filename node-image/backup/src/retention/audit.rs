@@ -55,7 +55,9 @@ impl Audit {
     ) -> Result<bool> {
         let is_new = is_whole || self.round.is_none();
         let more = std::mem::take(&mut self.added) * STEP_PER_OBJECT / PAGE * PAGE;
-        let limit = STEP_MAX.min(STEP_MIN + more);
+        // What the store has lost before this agent started should not be offered for long.
+        let is_urgent = is_whole || self.last.is_none() || !store.lists_in_pages();
+        let limit = if is_urgent { STEP_MAX } else { STEP_MAX.min(STEP_MIN + more) };
         self.round.take_if(|_| is_new);
         let round = self.round.get_or_insert_with(|| Round {
             parts: used.snapshots.iter().map(|(id, one)| (id.clone(), one.parts)).collect(),
@@ -127,7 +129,8 @@ impl Round {
     fn complete_from(&self, chain: &Chain) -> u64 {
         let holes = chain.ranges().filter_map(|(stream, range)| {
             let (end, found) = self.streams.get(stream)?;
-            let end = range.end.min(*end);
+            // After a gap, a later chain has the same stream.
+            let end = range.end.min(chain.end).min(*end);
             let last = found.iter().find(|one| one.start < end && end <= one.end);
             Some(last.map_or(end, |one| one.start)).filter(|from| *from > range.start)
         });

@@ -55,10 +55,11 @@ impl Garbage {
         while self.names.len() < BATCH
             && let Some(mut stream) = self.streams.first_entry()
         {
-            let listed = store.list(&format!("{LOG}/{}", stream.key()), stream.get(), PAGE)?;
+            let limit = if store.lists_in_pages() { PAGE } else { BATCHES_MAX * BATCH };
+            let listed = store.list(&format!("{LOG}/{}", stream.key()), stream.get(), limit)?;
             let names = listed.into_iter().map(|one| one.name);
             let old: Vec<String> = names.take_while(|name| used.is_garbage(name)).collect();
-            match old.last().filter(|_| old.len() == PAGE) {
+            match old.last().filter(|_| old.len() == limit) {
                 Some(last) => last.clone_into(stream.get_mut()),
                 None => drop(stream.remove()),
             }

@@ -196,7 +196,7 @@ impl Store for Bucket {
             })
         })?;
         // A directory is listed in any order, so all of it must be read.
-        let (mut found, mut is_sorted) = (Vec::new(), !client::is_directory(&self.location));
+        let (mut found, mut is_sorted) = (Vec::new(), self.lists_in_pages());
         while (found.len() < limit || !is_sorted)
             && let Some(object) = self.run("list", directory, objects.try_next())?
         {
@@ -214,6 +214,10 @@ impl Store for Bucket {
         found.sort_unstable();
         found.truncate(limit);
         Ok(found)
+    }
+
+    fn lists_in_pages(&self) -> bool {
+        !client::is_directory(&self.location)
     }
 
     fn delete(&self, names: &[String]) -> Result {

@@ -70,6 +70,12 @@ impl Shard {
         Image(Snapshot { id, stream, offset, mark, ..Snapshot::default() }, rdb.take())
     }
 
+    /// The agent has fallen behind the backlog.
+    pub(super) fn overflow(&self, archive: &Archive) {
+        let stream = &self.position.stream;
+        archive.with_catalog(|all| all.open_chain(stream).map(|chain| chain.is_closed = true));
+    }
+
     pub(super) fn feed(&mut self, archive: &Archive) {
         self.position.offset = self.log.len() as u64;
         if let Some(start) = archive.attach(&self.position, &self.mark.slots) {

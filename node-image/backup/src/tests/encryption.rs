@@ -8,6 +8,7 @@ use age::x25519::Identity;
 use super::agent::Agent;
 use super::cluster::Cluster;
 use super::memory::Memory;
+use crate::archive::Urgency;
 use crate::encryption::Keys;
 use crate::error::Reason;
 use crate::store::Store;
@@ -81,6 +82,26 @@ fn an_old_key_is_needed_only_until_its_data_has_expired() {
     cluster.pass(2 * 3_600_000);
     run(&mut cluster, &mut agent, "last");
     agent.retention.check_keys(&cluster.store).unwrap();
+}
+
+#[test]
+fn a_journal_whose_key_is_missing_is_kept_and_names_the_way_out() {
+    let store = Memory::default();
+    store.shared().keys = keys(&[&Identity::generate()]);
+    let mut cluster = Cluster::run(2, 9, store.clone());
+    let (journal, mut agent) = (store.names("journal/"), Agent::start(&cluster, None));
+    store.shared().keys = keys(&[&Identity::generate()]);
+    for is_first in [true, false] {
+        store.fail(None);
+        let error = agent.publish(Urgency::IfDue).unwrap_err();
+        assert!(error.message.contains("delete the directory journal"), "{error}");
+        assert_eq!(store.shared().steps > 0, is_first);
+    }
+    assert_eq!(store.names("journal/"), journal);
+    store.delete(&journal).unwrap();
+    cluster.pass(60_000);
+    run(&mut cluster, &mut agent, "new");
+    cluster.check(None, None, 0..i64::MAX).unwrap();
 }
 
 #[test]

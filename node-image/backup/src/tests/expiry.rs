@@ -148,7 +148,7 @@ fn nothing_expires_in_favor_of_a_damaged_backup() {
     let store: &dyn Store = &cluster.store;
     let newest: Manifest = store.document(&Manifest::name("b4")).unwrap().unwrap();
     // So many objects come first that a run's part of the audit does not reach the snapshots.
-    (0..5000).for_each(|number| store.put(&format!("snapshots/0/{number}"), Vec::new()).unwrap());
+    (0..100_001).for_each(|number| store.put(&format!("snapshots/0/{number}"), vec![]).unwrap());
     store.delete(&[newest.shards[0].snapshot.part(0)]).unwrap();
     agent.run_retention().unwrap();
     assert_eq!(agent.backups(), ["b3"]);
@@ -206,4 +206,36 @@ fn the_owner_writes_a_catalog_again_that_an_earlier_agent_has_overwritten() {
     }
     assert!(agent.archive.offer().windows[0].1 > START_MS + 19_000);
     check_offered(&cluster, &agent);
+}
+
+#[test]
+fn the_times_before_a_gap_in_a_stream_stay_offered() {
+    let mut cluster = Cluster::run(5, 4, Memory::default());
+    let mut agent = Agent::start(&cluster, None);
+    for round in 0..10 {
+        cluster.write(None);
+        cluster.pass(2000);
+        if round == 4 {
+            cluster.shards[0].overflow(&agent.archive);
+        }
+        agent.read(&mut cluster);
+        agent.upload().and(agent.publish(Urgency::Checkpoint)).unwrap();
+    }
+    let windows = agent.archive.offer().windows;
+    agent.run_retention().unwrap();
+    assert_eq!((windows.len(), agent.archive.offer().windows), (2, windows));
+    check_offered(&cluster, &agent);
+}
+
+#[test]
+fn an_agent_that_cannot_claim_the_catalog_reads_the_journal_once() {
+    let cluster = Cluster::run(2, 7, Memory::default());
+    let agent = Agent::start(&cluster, None);
+    cluster.store.shared().capacity = Some(0);
+    for reads_journal in [true, false] {
+        cluster.store.fail(None);
+        assert_eq!(agent.publish(Urgency::IfDue).unwrap_err().reason, Reason::StoreFull);
+        let read = cluster.store.shared().read.clone();
+        assert_eq!(read.iter().any(|name| name.starts_with("journal/")), reads_journal);
+    }
 }

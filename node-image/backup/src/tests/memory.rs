@@ -205,6 +205,10 @@ impl Store for Memory {
         })
     }
 
+    fn lists_in_pages(&self) -> bool {
+        true
+    }
+
     fn delete(&self, names: &[String]) -> Result {
         self.step(Some(()), |shared| {
             shared.requests += names.len().saturating_sub(1);

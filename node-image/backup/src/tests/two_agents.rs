@@ -132,6 +132,7 @@ impl World {
             2 | 3 if self.agents.len() > 1 => {
                 self.agents[0] = Agent::start(&self.cluster, Some(RETENTION_MS));
             }
+            4 => self.cluster.shards[1].overflow(&self.agents.last().unwrap().archive),
             _ => {}
         }
         if is_calm || tick % 13 == 0 {

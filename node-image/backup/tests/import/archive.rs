@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use holdfast_testkit::eventually;
-use holdfast_wire::backup_agent::{BackupJob, Job, Location, Task};
+use holdfast_wire::backup_agent::{BackupJob, Job, Location, State, Task};
 
 use crate::harness::Import;
 
@@ -68,6 +68,9 @@ fn the_name_of_a_recreated_cluster_means_the_history_that_has_the_time_or_the_ba
         let task = Task { backup: format!("with{}.uid", keys.len()), verify: None };
         cluster.instructions.tasks.push(task);
         cluster.until("the backup ends", |state| state.tasks.values().any(|one| one.is_finished));
+        cluster.instructions.keep.insert(format!("with{}.uid", keys.len()), true);
+        let is_kept = |state: &State| state.backups.iter().flatten().any(|(_, one)| one.is_kept);
+        cluster.until("the backup is kept", is_kept);
         times.push((jiff::Timestamp::now() + jiff::SignedDuration::from_secs(1)).to_string());
         stop_agent(&mut cluster);
     }
@@ -81,7 +84,8 @@ fn the_name_of_a_recreated_cluster_means_the_history_that_has_the_time_or_the_ba
         assert!(error.contains("cache.default.1 (1 backups, archive from"), "{error}");
     }
 
-    run("delete", store, &["--backup", "with2"]).unwrap();
+    assert!(run("delete", store, &["--backup", "with2"]).unwrap_err().contains("is kept"));
+    run("delete", store, &["--backup", "with2", "--force"]).unwrap();
     let listed = run("list", store, &[]).unwrap();
     assert!(listed.contains("with1") && !listed.contains("with2"), "{listed}");
     assert!(verify(&["--target-time", &times[0]]).unwrap().contains("has 4 keys"));
