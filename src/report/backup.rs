@@ -1,18 +1,22 @@
 //! Reports on backups and continuous archiving.
 
 use holdfast_wire::backup_agent::{Failure, State};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 
+use super::ConditionType;
 use super::conditions::{Facts, Judgement, no, yes};
 use super::events::{EventNote, note};
+use super::verdict::Verdict;
 use crate::api::{BackupPhase, BackupStatus, BootstrapStage, RecoveryWindow, ms_of, second_of};
 use crate::facts::BackupFacts;
-use crate::plan::backup::due;
+use crate::plan::backup::{due, has_agent};
 use crate::plan::{BackupStep, Step};
 use crate::resources::backup_directory;
 
 const WINDOWS_MAX: usize = 16;
 const LAG_MS_MAX: i64 = 30_000;
+pub(super) const INCOMPLETE: &str = "ArchiveIncomplete";
 
 /// The agent's failures that need the user.
 pub(super) const LASTING: [&str; 12] = [
@@ -75,7 +79,46 @@ impl Facts<'_, '_> {
         })
     }
 
+    /// A hibernation waits for the agent only so long. What it left undone stays in the condition.
+    pub(super) fn unless_archive_is_incomplete(
+        &self,
+        new: Verdict,
+        standing: &[Condition],
+    ) -> Verdict {
+        let old = standing.iter().find(|old| old.type_ == new.kind.as_str());
+        let is_gone = self.is_stopping() && !has_agent(self.cluster, self.observed);
+        let is_silent = self.is_stopping() && self.observed.backups.state().is_none();
+        match old.filter(|_| new.kind == ConditionType::ContinuousArchiving && is_silent) {
+            None => new,
+            Some(old) if ["Archiving", "Hibernated", "Starting"].contains(&&*old.reason) => new,
+            Some(old) if old.reason == INCOMPLETE => {
+                Verdict { reason: INCOMPLETE, message: old.message.clone(), ..new }
+            }
+            Some(old) if is_gone => {
+                let message = format!(
+                    "the archive may lack the last writes before the hibernation; keep the \
+                     volumes until the cluster has woken and archives again. The cause: {}",
+                    old.message
+                );
+                Verdict { reason: INCOMPLETE, message, ..new }
+            }
+            Some(old) => Verdict { reason: "ArchiveLagging", message: old.message.clone(), ..new },
+        }
+    }
+
     pub(super) fn continuous_archiving(&self) -> Judgement {
+        if let Some(state) = self.observed.backups.state()
+            && self.is_stopping()
+            && self.observed.pods.is_empty()
+        {
+            return match state.failures.get("upload") {
+                Some(failure) => failed(failure),
+                None if state.is_behind => {
+                    no("ArchiveLagging", "the last writes are not stored yet")
+                }
+                None => no("Hibernated", "the cluster is hibernated"),
+            };
+        }
         let last = self.observed.backups.state().and_then(archived_ms);
         if last.is_some_and(|to_ms| self.observed.at_ms.saturating_sub(to_ms) <= LAG_MS_MAX) {
             return yes("Archiving", "the archive is at most 30 s behind");

@@ -87,7 +87,10 @@ impl<'f, 'a> Facts<'f, 'a> {
             ConditionType::Durable => self.cluster.durability.is_in_use(),
             _ => true,
         };
-        let judge = |kind: &ConditionType| self.until_tls_is_confirmed(self.judge(*kind), standing);
+        let judge = |kind: &ConditionType| {
+            let verdict = self.until_tls_is_confirmed(self.judge(*kind), standing);
+            self.unless_archive_is_incomplete(verdict, standing)
+        };
         let verdicts: Vec<Verdict> = ConditionType::ALL.iter().filter(applies).map(judge).collect();
         merge(standing, &verdicts, self.cluster.generation, self.observed.at_ms)
     }

@@ -212,8 +212,9 @@ fn of_conditions(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> 
             is(ConditionType::TLSReady) && !holds && condition.reason != super::tls::IN_TRANSITION;
         let is_about_copies = is(ConditionType::Durable)
             && super::durability::WARNINGS.contains(&condition.reason.as_str());
-        let is_about_load = ["EditIgnored", "SourceLostData"].contains(&condition.reason.as_str());
-        if is_alarm && holds || is_about_load || is_about_copies || is_unsafe || is_tls_broken {
+        let is_of_agent = ["EditIgnored", "SourceLostData", super::backup::INCOMPLETE]
+            .contains(&condition.reason.as_str());
+        if is_alarm && holds || is_of_agent || is_about_copies || is_unsafe || is_tls_broken {
             events.push(note(true, &condition.reason, condition.message.clone()));
         } else if is(ConditionType::Ready) && condition.reason == "InvalidSpec" {
             events.push(note(true, "InvalidSpec", condition.message.clone()));

@@ -56,6 +56,8 @@ struct Live {
     written_ms: i64,
     /// There are writes that no upload has taken yet.
     has_writes: bool,
+    /// The catalog was deleted or damaged, so other objects may be too.
+    has_doubt: bool,
 }
 
 /// The times that can be restored.
@@ -64,6 +66,8 @@ pub(crate) struct Offer {
     pub(crate) windows: Vec<(i64, i64)>,
     /// Every write before this time is in the last window.
     pub(crate) archived_ms: Option<i64>,
+    /// There are later writes.
+    pub(crate) is_behind: bool,
 }
 
 pub(crate) struct Archive {
@@ -148,6 +152,11 @@ impl Archive {
         self.uploads.load(SeqCst) > 0
     }
 
+    /// True once after the store has lost the catalog.
+    pub(crate) fn take_doubt(&self) -> bool {
+        std::mem::take(&mut lock(&self.live).has_doubt)
+    }
+
     pub(crate) fn take_added(&self) -> usize {
         self.added.swap(0, SeqCst)
     }
@@ -160,10 +169,8 @@ impl Archive {
         catalog.trim(stored.cutoff_ms, 0);
         let windows = catalog.windows();
         let end_ms = windows.last().map(|(_, end_ms)| *end_ms);
-        let is_current = end_ms >= Some(written_ms);
-        Offer {
-            archived_ms: if is_current { end_ms.max(newest.end_ms()) } else { end_ms },
-            windows,
-        }
+        let is_behind = end_ms < Some(written_ms);
+        let archived_ms = if is_behind { end_ms } else { end_ms.max(newest.end_ms()) };
+        Offer { windows, archived_ms, is_behind }
     }
 }

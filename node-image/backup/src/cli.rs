@@ -155,9 +155,13 @@ fn list(location: &Location) -> Result {
         let of_segments = catalog.chains.iter().flat_map(|chain| chain.keys.keys());
         let keys: BTreeSet<_> =
             catalog.bases().flat_map(|one| &one.key).chain(of_segments).collect();
-        keys.into_iter().for_each(|key| println!("  archive key {key}"));
-        if let Some(error) = found.unreadable {
-            println!("  the last minutes are not shown: {error}");
+        keys.iter().for_each(|key| println!("  archive key {key}"));
+        match found.unreadable {
+            Some(_) if location.key_file.is_none() && !keys.is_empty() => {
+                println!("  the window may go on for some minutes; --key-file shows those too");
+            }
+            Some(error) => println!("  the last minutes are not shown: {error}"),
+            None => {}
         }
     }
     Ok(())

@@ -80,7 +80,7 @@ impl Keys {
         encrypt().ok_or_else(|| Reason::InvalidSettings.error("failed to encrypt an object"))
     }
 
-    /// An object from before encryption was turned on is returned as it is. `None` if it is corrupt.
+    /// An object from before encryption was turned on is returned as it is. `None` if corrupt.
     pub(crate) fn decrypt(&self, name: &str, object: Vec<u8>) -> Result<Option<Vec<u8>>> {
         if !object.starts_with(MAGIC) {
             return Ok(Some(object));

@@ -57,6 +57,8 @@ pub(crate) struct Retention {
     /// The public keys that the store's objects need.
     keys: BTreeSet<String>,
     due_ms: i64,
+    /// The next audit looks for every object at once.
+    is_thorough: bool,
     /// The requests of the last run, if it had a mandate.
     served: Option<Requests>,
 }
@@ -67,6 +69,8 @@ struct Expiry {
     cutoff_ms: i64,
     /// The snapshots that take their place.
     successors: Vec<Snapshot>,
+    /// The IDs of the snapshots of the backups that a user has deleted.
+    deleted: BTreeSet<String>,
 }
 
 impl Retention {
@@ -111,13 +115,16 @@ impl Retention {
     pub(crate) fn run(&mut self, run: &Run<'_>, is_thorough: bool) -> Result {
         let now = (run.clock)();
         self.served = now.has_mandate().then(|| run.requests.clone());
-        let is_finished = self.apply(run, now, is_thorough);
+        // The archive does without a deleted backup's snapshots, so all else must be there.
+        let deletes = run.requests.delete.iter().any(|id| self.inventory.has(id));
+        self.is_thorough |= is_thorough || deletes;
+        let is_finished = self.apply(run, now);
         self.due_ms =
             (run.clock)().now_ms + if is_finished == Ok(true) { INTERVAL_MS } else { RETRY_MS };
         is_finished.map(drop)
     }
 
-    fn apply(&mut self, run: &Run<'_>, now: Moment, is_thorough: bool) -> Result<bool> {
+    fn apply(&mut self, run: &Run<'_>, now: Moment) -> Result<bool> {
         let Run { store, archive, requests, clock } = *run;
         self.inventory.refresh(store)?;
         // Errors of writes wait until the end, because a full store needs the deletions.
@@ -125,7 +132,8 @@ impl Retention {
         let Some((mut catalog, ends)) = archive.stored() else { return written.map(|()| false) };
         let before = References::of(&self.inventory.backups(), &archive.amend(|_| {}));
         self.audit.added += archive.take_added();
-        let is_whole = self.audit.step(store, (&before, &ends), is_thorough, now.now_ms)?;
+        let is_whole = self.audit.step(store, (&before, &ends), self.is_thorough, now.now_ms)?;
+        self.is_thorough = false;
         let mut expiry = self.expiry(&mut catalog, requests, now);
         if !is_whole && !are_complete(store, &self.to_check(&catalog, &expiry))? {
             self.audit.step(store, (&before, &ends), true, now.now_ms)?;
@@ -140,6 +148,7 @@ impl Retention {
             self.audit.mark(catalog);
             if has_mandate {
                 catalog.trim(expiry.cutoff_ms, now.now_ms - GRACE_MS);
+                catalog.drop_bases(&expiry.deleted);
             }
             // A successor must not offer a backup that this agent may still delete.
             if has_mandate && is_owner && !expiry.backups.is_subset(&catalog.expired) {
@@ -196,11 +205,10 @@ impl Retention {
             let first = trimmed.chains.iter().filter_map(|chain| chain.usable_bases().next());
             successors.extend(first.cloned());
         }
-        Expiry {
-            backups: backups.iter().map(|one| one.id.clone()).collect(),
-            cutoff_ms,
-            successors,
-        }
+        let deleted = backups.iter().filter(|backup| requests.delete.contains(&backup.id));
+        let deleted = deleted.flat_map(|backup| backup.snapshots()).map(|one| one.id.clone());
+        let (deleted, backups) = (deleted.collect(), backups.iter().map(|one| one.id.clone()));
+        Expiry { backups: backups.collect(), cutoff_ms, successors, deleted }
     }
 
     /// The snapshots to look for in each run. A bucket's lifecycle rule deletes the oldest first.

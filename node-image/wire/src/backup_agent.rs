@@ -243,6 +243,8 @@ pub struct State {
     /// Every write before this Unix time can be restored. While nothing is written, it is later
     /// than the end of the last window.
     pub archived_ms: Option<i64>,
+    /// The agent has read writes that cannot be restored yet.
+    pub is_behind: bool,
     /// The IDs in [`Instructions::delete`] that are no longer in the store.
     pub deleted: BTreeSet<String>,
     /// By activity, the errors that are being retried.

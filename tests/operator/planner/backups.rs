@@ -138,6 +138,27 @@ fn a_backup_that_completed_before_the_store_was_listed_can_be_kept() {
 }
 
 #[test]
+fn a_hibernation_that_leaves_writes_out_of_the_archive_says_so() {
+    for is_behind in [false, true] {
+        let store = json!({"destination": {"url": "s3://a"}, "continuous": true});
+        let spec = json!({"shards": 1, "replicasPerShard": 0, "backup": store});
+        let mut world = World::new(spec);
+        world.spec["storage"] = json!({"size": "1Gi"});
+        world.spec["persistence"] = json!({"mode": "aof"});
+        run(&mut world, 20);
+        state(&mut world).is_behind = is_behind;
+        world.spec["hibernate"] = json!(true);
+        let events = run(&mut world, 60).1;
+        assert!(condition(&world, "Hibernated").starts_with("True"));
+        let expected = if is_behind { "False ArchiveIncomplete" } else { "False Hibernated" };
+        let found = condition(&world, "ContinuousArchiving");
+        assert!(found.starts_with(expected), "{found}");
+        let warnings = events.iter().filter(|event| event.starts_with("ArchiveIncomplete"));
+        assert_eq!(warnings.count(), usize::from(is_behind));
+    }
+}
+
+#[test]
 fn an_idle_archive_does_not_lag_and_a_missing_key_is_reported() {
     let mut world = archiving();
     let now_ms = world.now_ms;

@@ -97,10 +97,15 @@ pub(super) fn finish(agent: &Agent, store: &dyn Store, archive: &Archive) {
 
 /// False after an error.
 fn publish(agent: &Agent, store: &dyn Store, archive: &Archive, urgency: Urgency) -> bool {
+    let report = || {
+        let Offer { windows, archived_ms, is_behind } = archive.offer();
+        let mut state = lock(&agent.state);
+        (state.windows, state.archived_ms, state.is_behind) = (windows, archived_ms, is_behind);
+    };
+    // The upload may take long to fail.
+    report();
     let is_stored = agent.note("upload", archive.publish(store, agent.now(), urgency)).is_some();
-    let Offer { windows, archived_ms } = archive.offer();
-    let mut state = lock(&agent.state);
-    (state.windows, state.archived_ms) = (windows, archived_ms);
+    report();
     is_stored
 }
 

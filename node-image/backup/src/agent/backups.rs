@@ -49,8 +49,9 @@ pub(super) fn run(agent: &Agent, job: &BackupJob, store: &dyn Store) -> Result {
 impl Backups<'_> {
     fn step(&mut self) {
         let agent = self.agent;
-        if self.retention.is_due(&self.requests(), agent.now()) {
-            self.maintain(false);
+        let has_doubt = self.archive.take_doubt();
+        if has_doubt || self.retention.is_due(&self.requests(), agent.now()) {
+            self.maintain(has_doubt);
         }
         agent.note("keys", self.retention.check_keys(self.store));
         let is_new = |task: &&Task| !lock(&agent.tasks).contains_key(&task.key());

@@ -198,6 +198,18 @@ impl Catalog {
         windows
     }
 
+    /// Forgets those of these bases that an earlier one can replace. No time is lost.
+    pub(crate) fn drop_bases(&mut self, ids: &BTreeSet<String>) {
+        for Chain { bases, unusable, .. } in &mut self.chains {
+            let mut has_earlier = false;
+            bases.retain(|base| {
+                let is_needed = !has_earlier || !ids.contains(&base.id);
+                has_earlier |= !unusable.contains(&base.id);
+                is_needed
+            });
+        }
+    }
+
     /// Forgets what no time from `cutoff_ms` on needs, and useless chains older than `idle_ms`.
     pub(crate) fn trim(&mut self, cutoff_ms: i64, idle_ms: i64) {
         self.chains.retain_mut(|chain| {

@@ -1,7 +1,7 @@
 //! A catalog together with the streams' bytes that are in no segment yet, and the journal that
 //! stores those.
 //!
-//! A journal entry is a packed list of RESP arrays: a replication ID, an offset, and whole requests.
+//! A journal entry is a list of RESP arrays: a replication ID, an offset, and whole requests.
 
 use holdfast_wire::log_mark::LogMark;
 use holdfast_wire::resp::request::encode_into;
@@ -10,6 +10,7 @@ use super::{Catalog, mark_in};
 use crate::encryption::Keys;
 use crate::error::{Error, Reason, Result};
 use crate::format::{CATALOG, JOURNAL, OBJECT_BYTES_MAX, pack, segment_name};
+use crate::meter::date;
 use crate::net::Requests;
 use crate::scratch::is_filler;
 use crate::store::{Store, Version, in_parallel};
@@ -77,7 +78,7 @@ pub(crate) struct Found {
     pub(super) version: Option<Version>,
     /// The same with its journal.
     pub(crate) history: History,
-    /// Why the history ends early: a journal entry is corrupt, or its key is missing.
+    /// Why the history ends early: a journal entry is corrupt or missing, or its key is.
     pub(crate) unreadable: Option<Error>,
 }
 
@@ -141,20 +142,26 @@ impl History {
         entry
     }
 
-    /// Appends what continues a chain. Entries overlap after a retry.
-    pub(crate) fn apply_entry(&mut self, entry: &[u8]) -> Result {
+    /// Appends what continues a chain. Entries overlap after a retry. Returns the streams and the
+    /// offsets of the pieces that begin after the end of their chain.
+    pub(crate) fn apply_entry(&mut self, entry: &[u8]) -> Result<Vec<(String, u64)>> {
+        let mut ahead = Vec::new();
         Requests::default().feed(entry, |fields, _| {
             let invalid = || Reason::CorruptObject.error("a journal entry is invalid");
             let [stream, start, bytes] = fields else { return Err(invalid()) };
             let start: u64 = String::from_utf8_lossy(start).parse().map_err(|_| invalid())?;
             let stream = String::from_utf8_lossy(stream);
-            if let Some(end) = self.catalog.open_chain(&stream).map(|chain| chain.end)
-                && let Some(rest) = end.checked_sub(start).and_then(|at| bytes.get(at as usize..))
-            {
+            let Some(end) = self.catalog.open_chain(&stream).map(|chain| chain.end) else {
+                return Ok(());
+            };
+            if start > end {
+                ahead.push((stream.into_owned(), start));
+            } else if let Some(rest) = bytes.get((end - start) as usize..) {
                 self.append(&stream, end, &Chunk::read(&mut Requests::default(), rest)?);
             }
             Ok(())
-        })
+        })?;
+        Ok(ahead)
     }
 }
 
@@ -172,19 +179,31 @@ impl Found {
     fn read_journal(&mut self, store: &dyn Store) -> Result<bool> {
         let (entries, mut is_whole) =
             (store.list(JOURNAL, &self.checkpoint.journaled, usize::MAX)?, true);
-        let keys = store.keys()?;
+        let (keys, mut ahead) = (store.keys()?, Vec::new());
         let read = |entry: crate::store::Listed| {
             let object = store.get(&entry.name)?;
             Ok(object.map(|object| crate::format::unpack(&entry.name, object, &keys)))
         };
         in_parallel(entries, read, |entry: Result<Option<Result<Vec<u8>>>>| {
             match entry?.map(|entry| self.history.apply_entry(&entry?)) {
-                Some(Ok(())) => {}
+                Some(Ok(more)) => ahead.extend(more),
                 Some(Err(error)) => drop(self.unreadable.get_or_insert(error)),
                 None => is_whole = false,
             }
             Ok(is_whole)
         })?;
+        let catalog = &mut self.history.catalog;
+        if ahead
+            .iter()
+            .any(|(id, start)| catalog.open_chain(id).is_some_and(|one| one.end < *start))
+        {
+            let remedy = match catalog.end_ms() {
+                Some(end_ms) => format!("choose a targetTime up to {}", date(end_ms)),
+                None => "restore a backup".to_owned(),
+            };
+            let why = format!("an entry of the archive's {JOURNAL} is missing; {remedy}");
+            self.unreadable.get_or_insert(Reason::MissingObject.error(why));
+        }
         self.history.tail.iter_mut().for_each(|one| one.journaled = one.bytes.len());
         Ok(is_whole)
     }

@@ -35,8 +35,8 @@ pub(crate) enum Urgency {
 #[derive(Default)]
 pub(super) struct Stored {
     agent: String,
-    /// There is an archive, or something else to record. Otherwise the catalog is only read, so that
-    /// backups work in a bucket that refuses to overwrite objects.
+    /// There is an archive, or something else to record. Otherwise the catalog is only read, so
+    /// that backups work in a bucket that refuses to overwrite objects.
     is_needed: bool,
     /// The checkpoint with its journal, and with the amendments since.
     pub(super) catalog: Catalog,
@@ -158,7 +158,7 @@ impl Archive {
         }
         let Found { checkpoint, version, history, unreadable } = History::read(store)?;
         match &unreadable {
-            Some(error) if error.reason != Reason::CorruptObject => {
+            Some(error) if error.reason == Reason::AccessDenied => {
                 let error = error.reason.error(format!(
                     "{error}. If the key is lost, delete the directory {JOURNAL} in the store, \
                      which gives up the last minutes of the archive"
@@ -178,12 +178,12 @@ impl Archive {
             ..Stored::new(std::mem::take(&mut stored.agent), is_needed, stored.cutoff_ms)
         };
         let written_ms = next_second(history.catalog.last_ms());
-        *lock(&self.live) = Live { history, is_owner, written_ms, has_writes: false };
+        *lock(&self.live) = Live { history, is_owner, written_ms, ..Live::default() };
         if is_owner || !is_needed { Ok(is_owner) } else { claimed.and(Err(replaced())) }
     }
 
-    /// Fails if another agent has claimed the catalog. False if it must be written again, because it
-    /// was deleted or damaged, or an earlier owner has overwritten it on a store without conditions.
+    /// Fails if another agent has claimed the catalog. False if it must be written again: it was
+    /// deleted or damaged, or an earlier owner has overwritten it on a store without conditions.
     fn confirm(&self, store: &dyn Store, stored: &mut Stored, now: Moment) -> Result<bool> {
         let version = store.version(CATALOG)?;
         let has_tag = version.as_ref().is_some_and(|version| version.e_tag.is_some());
@@ -198,6 +198,7 @@ impl Archive {
             (lock(&self.live).is_owner, stored.replaced_ms) = (false, Some(now.now_ms));
             return Err(replaced());
         }
+        lock(&self.live).has_doubt |= owner.is_none();
         let is_own = owner.as_ref() == Some(&stored.catalog.owner);
         stored.needs_checkpoint |= !is_own;
         stored.version = Some(version);

@@ -1,8 +1,8 @@
 //! Finds what the store has lost, so that the status promises only what can be restored, and what
 //! it holds without a reference.
 //!
-//! A round lists all parts and segments, a few pages in each run, so that a run does not cost by the
-//! age of the archive. It deletes nothing, and forgets nothing: the user may put the objects back.
+//! A round lists all parts and segments, a few pages in each run, so that a run does not cost by
+//! the age of the archive. It deletes and forgets nothing: the user may put the objects back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

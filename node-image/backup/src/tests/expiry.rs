@@ -239,3 +239,33 @@ fn an_agent_that_cannot_claim_the_catalog_reads_the_journal_once() {
         assert_eq!(read.iter().any(|name| name.starts_with("journal/")), reads_journal);
     }
 }
+
+#[test]
+fn deleting_backups_frees_a_full_store_and_loses_no_time() {
+    let (cluster, mut agent) = later(None);
+    agent.run_retention().unwrap();
+    let (before, windows) = (cluster.store.names("snapshots/"), agent.archive.offer().windows);
+    cluster.store.shared().capacity = Some(0);
+    agent.requests.delete.extend(["b1", "b2", "b3"].map(str::to_owned));
+    assert_eq!(agent.run_retention().unwrap_err().reason, Reason::StoreFull);
+    assert!(cluster.store.names("snapshots/").len() < before.len() * 3 / 5, "{}", before.len());
+    assert_eq!(agent.archive.offer().windows, windows);
+    check_offered(&cluster, &agent);
+}
+
+#[test]
+fn a_missing_journal_entry_is_an_error_and_no_earlier_state() {
+    let mut cluster = Cluster::run(5, 4, Memory::default());
+    let mut agent = Agent::start(&cluster, None);
+    for _ in 0..6 {
+        cluster.write(None);
+        cluster.pass(2000);
+        agent.read(&mut cluster);
+        agent.publish(Urgency::IfDue).unwrap();
+    }
+    cluster.store.delete(&cluster.store.names("journal/")[2..3]).unwrap();
+    let error = cluster.check(None, None, 0..i64::MAX).unwrap_err();
+    assert!(error.contains("is missing; choose a targetTime up to"), "{error}");
+    let at_ms = seconds(&cluster.store).pop().unwrap();
+    cluster.check(None, Some(at_ms), at_ms - 500..at_ms + 500).unwrap();
+}

@@ -197,7 +197,7 @@ fn a_404_a_full_store_or_a_freeze_at_a_request_loses_nothing_that_was_offered() 
     let (seed, ticks) = (2, 26);
     let steps = run(seed, ticks, Vec::new()).unwrap();
     println!("{steps} requests");
-    for step in (0..steps).step_by(if seeds() < 100 { 61 } else { 1 }) {
+    for step in (0..steps).step_by(if seeds() < 100 { 13 } else { 1 }) {
         for fault in [Fault::NotFound, Fault::Full, Fault::Frozen] {
             run(seed, ticks, vec![(step, fault)])
                 .unwrap_or_else(|why| panic!("{fault:?} at {step}: {why}"));

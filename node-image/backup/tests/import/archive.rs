@@ -94,3 +94,16 @@ fn the_name_of_a_recreated_cluster_means_the_history_that_has_the_time_or_the_ba
         assert!(run("list", &store.join(directory), &[]).unwrap_err().contains(remedy));
     }
 }
+
+#[test]
+fn an_emptied_store_is_noticed_at_the_next_upload() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = archiving(store.path(), "cache.default.1");
+    let (from_ms, _) =
+        cluster.until("the store is read", |state| state.backups.is_some()).windows[0];
+    std::fs::rename(store.path().join("cache.default.1"), store.path().join("gone")).unwrap();
+    write(&cluster, "key");
+    cluster.until("a new window begins", |state| state.windows.iter().any(|one| one.0 > from_ms));
+    stop_agent(&mut cluster);
+    assert!(run("verify", store.path(), &[]).unwrap().contains("has 2 keys"));
+}
