@@ -96,7 +96,7 @@ pub(crate) fn assert_one_equal_copy(source: &Source, import: &mut Import) {
     let verdict = import.cut_over(Cutover { full: true, ..Cutover::default() });
     assert!(verdict.is_ok() && import.copies() == 1, "{verdict:?}\n{}", import.agent.log());
     assert_eq!(source.info("sync_full"), "1");
-    assert_eq!(source.ask("SAVE"), "OK");
+    source.save();
     let mut loaded = Server::new(&programs::node(), &["--save", ""], free_port(), &source.dir);
     loaded.restart();
     let is_redis_6 = source.info("redis_version").starts_with('6');

@@ -183,7 +183,8 @@ fn a_promoted_replica_is_copied_again_but_a_restart_from_its_snapshot_is_not() {
     let primary = Source::release(REDIS, &[]);
     primary.fill("k", 100);
     let mut replica = replica_of(REDIS, &primary, &[]);
-    eventually("it is older than the copy", || replica.info("uptime_in_seconds") == "2");
+    let uptime = || replica.info("uptime_in_seconds").parse::<u64>().unwrap();
+    eventually("it is older than the copy", || uptime() >= 2);
     let endpoint = Relay::start(Rules { backend: primary.port, ..Rules::default() });
     let mut import = Import::start(1, job_at(endpoint.port));
     import.until_following();
@@ -194,7 +195,8 @@ fn a_promoted_replica_is_copied_again_but_a_restart_from_its_snapshot_is_not() {
     import.until_following();
 
     // The snapshot has the replication ID, so the restart looks much like a promotion.
-    assert_eq!([replica.ask("SAVE"), replica.ask("SET late 1")], ["OK"; 2]);
+    replica.save();
+    assert_eq!(replica.ask("SET late 1"), "OK");
     eventually("it arrives", || import.keys() == 101);
     replica.server.add_args(&["--replicaof", "no", "one"]);
     replica.server.restart();

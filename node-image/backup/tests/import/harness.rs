@@ -46,6 +46,11 @@ impl Source {
         job_at(self.port)
     }
 
+    /// Writes a snapshot. Redis refuses that until it has reaped the child of a full sync.
+    pub(crate) fn save(&self) {
+        eventually("the source saves", || self.ask("SAVE") == "OK");
+    }
+
     /// Sets `count` keys, whose names are `prefix` and a number.
     pub(crate) fn fill(&self, prefix: &str, count: usize) {
         let mut requests = Vec::new();

@@ -98,7 +98,8 @@ fn other_keys_do_not_replace_the_copy_but_the_restored_ones_do() {
 fn a_source_that_restarts_from_an_older_snapshot_does_not_replace_the_copy() {
     for write in ["SET late 1", "SET k7 newer"] {
         let (mut source, mut import) = following(200);
-        assert_eq!([source.ask("SAVE"), source.ask(write)], ["OK"; 2]);
+        source.save();
+        assert_eq!(source.ask(write), "OK");
         load_library(&mut source.connect(), "late");
         eventually("it arrives", || import.nodes[1].ask("FUNCTION LIST").contains("late"));
         let original = content::of(&source, &[]);
