@@ -6,7 +6,7 @@
 //!                            a live Redis or Valkey ─> import ┘
 //! ```
 //!
-//! It keeps no state outside the store, and may be killed at any time. ADR 46 and ADR 47 give the
+//! It keeps no state outside the store, and may be killed at any time. ADR 46, 47 and 52 give the
 //! reasons for the design, and `docs/reference/backup-format.md` describes the objects.
 
 mod agent;

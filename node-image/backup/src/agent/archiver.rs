@@ -97,15 +97,14 @@ pub(super) fn finish(agent: &Agent, store: &dyn Store, archive: &Archive) {
 
 /// False after an error.
 fn publish(agent: &Agent, store: &dyn Store, archive: &Archive, urgency: Urgency) -> bool {
-    let report = || {
-        let Offer { windows, archived_ms, is_behind } = archive.offer();
-        let mut state = lock(&agent.state);
-        (state.windows, state.archived_ms, state.is_behind) = (windows, archived_ms, is_behind);
-    };
-    // The upload may take long to fail.
-    report();
+    // The upload may take long to fail. `archived_ms` stays as it is until then: after an idle
+    // period, it would go back by minutes for the duration of an upload that succeeds.
+    let is_behind = archive.offer().is_behind;
+    lock(&agent.state).is_behind = is_behind;
     let is_stored = agent.note("upload", archive.publish(store, agent.now(), urgency)).is_some();
-    report();
+    let Offer { windows, archived_ms, is_behind } = archive.offer();
+    let mut state = lock(&agent.state);
+    (state.windows, state.archived_ms, state.is_behind) = (windows, archived_ms, is_behind);
     is_stored
 }
 

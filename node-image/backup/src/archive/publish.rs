@@ -56,8 +56,8 @@ pub(super) struct Stored {
     /// The key of the journal's entries.
     key: Option<String>,
     uploaded_ms: i64,
-    /// An upload has failed.
-    is_behind: bool,
+    /// There are writes that no upload has stored, or an upload has failed.
+    needs_entry: bool,
     needs_checkpoint: bool,
     /// The segments of a checkpoint that has failed.
     unsent: Vec<Segment>,
@@ -97,7 +97,7 @@ impl Archive {
         let lengths: Vec<usize> = live.history.tail.iter().map(|one| one.bytes.len()).collect();
         let new_bytes = live.history.tail.iter().map(|one| one.bytes.len() - one.journaled).max();
         let wanted_ms = Some(live.written_ms + LINGER_MS);
-        stored.is_behind |= std::mem::take(&mut live.has_writes);
+        stored.needs_entry |= std::mem::take(&mut live.has_writes);
         drop(live);
 
         // The journal has only bytes of streams. Any other change needs a checkpoint.
@@ -110,7 +110,7 @@ impl Archive {
             return self.checkpoint(store, stored, now);
         }
         let (end_ms, idle_ms) = (stored.catalog.end_ms(), now.now_ms - stored.uploaded_ms);
-        let is_due = stored.is_behind
+        let is_due = stored.needs_entry
             || end_ms < wanted_ms && end_ms < catalog.end_ms()
             || new_bytes >= Some(IDLE_BYTES_MAX)
             || !entry.is_empty() && !(0..IDLE_INTERVAL_MS).contains(&idle_ms);
@@ -120,7 +120,7 @@ impl Archive {
         }
         if is_due {
             // Each attempt has its own name, because one that timed out may still arrive.
-            (stored.entry, stored.is_behind) = (stored.entry + 1, true);
+            (stored.entry, stored.needs_entry) = (stored.entry + 1, true);
             let name = stored.entry_name();
             store.put(&name, pack(&name, &entry, &store.keys()?)?)?;
             if !Mutant::TrustsItsClaim.is_active() && !self.confirm(store, stored, now)? {
@@ -128,7 +128,7 @@ impl Archive {
             }
             let tail = &mut lock(&self.live).history.tail;
             tail.iter_mut().zip(lengths).for_each(|(one, length)| one.journaled = length);
-            (stored.catalog, stored.uploaded_ms, stored.is_behind) = (catalog, now.now_ms, false);
+            (stored.catalog, stored.uploaded_ms, stored.needs_entry) = (catalog, now.now_ms, false);
         }
         Ok(())
     }
@@ -198,7 +198,8 @@ impl Archive {
             (lock(&self.live).is_owner, stored.replaced_ms) = (false, Some(now.now_ms));
             return Err(replaced());
         }
-        lock(&self.live).has_doubt |= owner.is_none();
+        // A catalog that stays missing, as in a full store, is no reason for another audit.
+        lock(&self.live).has_doubt |= owner.is_none() && stored.version != Some(None);
         let is_own = owner.as_ref() == Some(&stored.catalog.owner);
         stored.needs_checkpoint |= !is_own;
         stored.version = Some(version);
@@ -225,7 +226,7 @@ impl Archive {
         let has_journal = stored.catalog.journaled != catalog.journaled;
         (stored.ends, stored.version) = (catalog.ends(), Some(Some(version)));
         (stored.catalog, stored.uploaded_ms) = (catalog, now.now_ms);
-        (stored.checkpoint_entry, stored.needs_checkpoint, stored.is_behind) =
+        (stored.checkpoint_entry, stored.needs_checkpoint, stored.needs_entry) =
             (stored.entry, false, false);
         if has_journal && let Err(error) = delete_journal(store, &stored.catalog.journaled) {
             tracing::warn!("The journal is left for the next checkpoint to delete: {error}.");

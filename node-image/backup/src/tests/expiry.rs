@@ -269,3 +269,24 @@ fn a_missing_journal_entry_is_an_error_and_no_earlier_state() {
     let at_ms = seconds(&cluster.store).pop().unwrap();
     cluster.check(None, Some(at_ms), at_ms - 500..at_ms + 500).unwrap();
 }
+
+#[test]
+fn a_lost_catalog_that_cannot_be_written_again_causes_one_audit() {
+    let mut cluster = Cluster::run(5, 4, Memory::default());
+    let mut agent = Agent::start(&cluster, None);
+    agent.publish(Urgency::Checkpoint).unwrap();
+    cluster.store.delete(&[CATALOG.to_owned()]).unwrap();
+    cluster.store.shared().capacity = Some(0);
+    let owner = agent.archive.stored().unwrap().0.owner;
+    for is_first in [true, false, false] {
+        assert!(agent.archive.prove(&agent.store, &owner, agent.now()).is_err());
+        assert_eq!(agent.archive.take_doubt(), is_first);
+    }
+
+    cluster.store.shared().capacity = None;
+    cluster.pass(2000);
+    agent.read(&mut cluster);
+    agent.work().unwrap();
+    assert!(cluster.store.get(CATALOG).unwrap().is_some());
+    check_offered(&cluster, &agent);
+}
