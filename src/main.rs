@@ -48,7 +48,7 @@ enum Command {
         #[arg(long)]
         backups: bool,
     },
-    /// List or verify the backups in a store, without a cluster.
+    /// List, verify or delete the backups in a store, without a cluster.
     #[cfg(feature = "local")]
     #[command(disable_help_flag = true)]
     Backup {

@@ -26,7 +26,7 @@ pub(super) const APP_NAME: &str = "holdfast-agent";
 /// The agent's program in the node's image.
 pub const AGENT_PROGRAM: &str = "/holdfast-backup";
 
-/// On SIGTERM, the agent of `spec.backup` finishes its archive within 25 s.
+/// On SIGTERM, the agent of `spec.backup` spends up to 20 s on finishing its archive.
 const GRACE_SECONDS: u32 = 30;
 
 /// Which release's pod template is rendered.
