@@ -281,11 +281,13 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     })?;
     let core = &mut *ctx.core;
     core.functions.put(&core.config, &sources, existing, ctx.origin)?;
-    if super::generic::dump::is_recent(payload) || sources.iter().any(|one| uses_server_table(one))
-    {
+    if sources.iter().any(|one| uses_server_table(one)) {
         ctx.effect_needs(Feature::Redis8);
     }
-    ctx.effect_verbatim();
+    // Older replicas refuse a payload for its version.
+    let converted = libraries_payload(&sources, snapshot::writer_options(ctx.core));
+    let policy = args.get(3..).unwrap_or_default();
+    ctx.effect(&[args.get(..2).unwrap_or_default(), &[&converted], policy].concat());
     ctx.reply.ok();
     Ok(Outcome::Done)
 }

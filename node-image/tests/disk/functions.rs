@@ -152,6 +152,22 @@ fn a_payload_goes_from_us_to_a_stock_server_and_back() {
     exchange_payloads(Server::stock);
 }
 
+#[test]
+fn a_payload_of_a_newer_version_is_propagated_in_one_that_older_nodes_read() {
+    let root = tempfile::tempdir().unwrap();
+    let server = Server::ours(root.path(), &["--appendonly", "yes"]);
+    load(&server, "one", "return 1");
+    let dumped = server.connect().request(&["FUNCTION", "DUMP"]).unwrap();
+    let own = dumped.as_bytes().unwrap();
+    let newer = [&own[..own.len() - 10], &[15], &[0; 9]].concat();
+    let restore = [&b"FUNCTION"[..], b"RESTORE", &newer, b"REPLACE"];
+    assert_eq!(text(&server.connect().request(&restore).unwrap()), "OK");
+    let files = std::fs::read_dir(server.dir.join("appendonlydir")).unwrap();
+    let logged: Vec<u8> =
+        files.flat_map(|one| std::fs::read(one.unwrap().path()).unwrap()).collect();
+    assert!(logged.windows(own.len()).any(|bytes| bytes == own));
+}
+
 fn exchange_payloads(start_other: Start) {
     let root = tempfile::tempdir().unwrap();
     let (ours, other) = (Server::ours(root.path(), &[]), start_other(root.path(), &[]));

@@ -39,7 +39,7 @@ fn form_name(payload: &[u8]) -> &'static str {
 }
 
 /// Whether a payload has the RDB version of Redis 7.4 or later, or a later one than Valkey 9.1.
-pub(in crate::commands) fn is_recent(payload: &[u8]) -> bool {
+fn is_recent(payload: &[u8]) -> bool {
     matches!(payload.last_chunk::<10>(), Some([12..=79 | 81.., 0, ..]))
 }
 
