@@ -51,7 +51,10 @@ impl CertificatePolicy {
         let external =
             external.map(|name| ("spec.networking.external.domain", format!("*.{name}")));
         for (path, name) in listed.chain(common).chain(external) {
-            if !own.contains(&name) && !self.allows(&name, &cluster.namespace) {
+            // A common name can be a user's name, and a cluster can be named like any user.
+            let is_own =
+                own.contains(&name) && (path != "spec.tls.commonName" || name.contains('.'));
+            if !is_own && !self.allows(&name, &cluster.namespace) {
                 let what = format!("a certificate for {name}");
                 let message = refusal(&what, "allowedNames", &self.names);
                 faults.push(InvalidSpec { path: path.to_owned(), message });
@@ -110,6 +113,7 @@ mod tests {
             ("dnsNames", json!(["*.example.com"]), names),
             ("commonName", json!("cache.shop.svc"), None),
             ("commonName", json!("admin"), common),
+            ("commonName", json!("cache"), common),
             ("commonName", json!("admin,CN=a.shop.example.com"), common),
         ] {
             let mut spec = json!({"shards": 1, "tls": {"issuerRef": {"name": "own"}}});

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on fails")]
 
 mod backup;
+mod certificate_policy;
 mod failing_api;
 mod fake_nodes;
 mod foreign_objects;

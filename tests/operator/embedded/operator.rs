@@ -165,6 +165,12 @@ impl Operator {
         self.process = self.command.spawn().unwrap();
     }
 
+    /// Restarts the operator with a further argument.
+    pub(crate) fn restart_with(&mut self, argument: &str) {
+        self.command.arg(argument);
+        self.crash();
+    }
+
     /// A memory figure from `/proc/PID/status`, such as `VmRSS`.
     pub(crate) fn memory_mib(&self, name: &str) -> f64 {
         let path = format!("/proc/{}/status", self.process.id().unwrap());
