@@ -57,7 +57,12 @@ pub(super) fn attempt(
     if matches!(result, Ok(Some(_))) || !importer.is_forced() {
         return result;
     }
-    let keys = target.finish()?;
+    let keys = target.finish().inspect_err(|error| {
+        if let Some(request) = importer.request().filter(|_| error.reason == Reason::TargetTooSmall)
+        {
+            importer.refuse(request, error.to_string());
+        }
+    })?;
     let mut summary =
         format!("kept {keys} keys as they were, without comparing them with the source");
     if Record::read(target)?.has_older {
@@ -102,7 +107,8 @@ impl Importer<'_> {
             return;
         } else {
             let failure = self.agent.load.read().failure;
-            let why = failure.map_or("it is being checked".to_owned(), |one| one.message);
+            let why =
+                failure.map_or("it is being checked or copied again".to_owned(), |one| one.message);
             format!("the source is not being followed: {why}")
         };
         self.refuse(request, why);
@@ -133,8 +139,12 @@ impl Importer<'_> {
         }
         self.is_whole.store(false, SeqCst);
         let recopy = lock(&self.agent.state).instructions.recopy.clone();
-        import.replace_copy(recopy)?;
-        let result = self.follow(&mut import);
+        let result = match import.replace_copy(recopy) {
+            Ok(()) => self.follow(&mut import),
+            // The older copy leaves no room even for the record.
+            Err(error) if error.reason == Reason::TargetTooSmall => Err(error),
+            Err(error) => return Err(error),
+        };
         match result.as_ref().map_err(|error| error.reason) {
             Ok(Some(_)) | Err(Reason::ClusterUnavailable) => {}
             Ok(None) => import.save()?,
@@ -144,6 +154,7 @@ impl Importer<'_> {
                 if !import.record.is_whole
                     && (reason == Reason::TargetTooSmall || !import.record.has_older) =>
             {
+                self.is_whole.store(false, SeqCst);
                 let _ = Target::connect(&self.agent.nodes).and_then(|mut target| target.clear());
             }
             Err(_) => drop(import.save()),
@@ -153,9 +164,14 @@ impl Importer<'_> {
 
     fn follow(&self, import: &mut Import<'_>) -> Result<Option<String>> {
         let mut checked = Instant::now();
+        self.is_whole.store(import.record.can_open(), SeqCst);
         while self.consent(&import.record).is_none() {
             if self.is_forced() {
-                return import.drain(true).map(|_| None);
+                return if import.is_copied() {
+                    import.drain(true).map(|_| None)
+                } else {
+                    Ok(None)
+                };
             }
             match self.step(import, &mut checked) {
                 Ok(None) => {}
@@ -184,7 +200,7 @@ impl Importer<'_> {
         }
         import.record.refused_cutover.clone_from(&lock(&self.agent.state).refused_cutover);
         let lag = import.check()?;
-        self.is_whole.store(import.record.is_whole, SeqCst);
+        self.is_whole.store(import.record.can_open(), SeqCst);
         if self.job.once && import.record.is_whole {
             return import.finish_once().map(Some);
         }
@@ -201,8 +217,8 @@ impl Importer<'_> {
         let report = |error: Option<&Error>| {
             self.agent.load.update(|now| now.failure = error.map(Into::into));
         };
-        report(Some(&error));
         lock(&self.agent.state).lag = None;
+        report(Some(&error));
         import.save()?;
         while !self.is_forced() && self.consent(&import.record).is_none() {
             std::thread::sleep(CHECK_INTERVAL);

@@ -65,7 +65,9 @@ fn listed_by(sentinel: &mut Connection, kind: &str, name: &str) -> Result<Vec<St
     let addresses = reply.as_array().unwrap_or_default().iter().filter_map(|entry| {
         let pairs = entry.as_array()?.as_chunks().0.iter();
         let fields: BTreeMap<_, _> = pairs.map(|[name, value]| (text(name), text(value))).collect();
-        Some(format!("{}:{}", fields.get("ip")?, fields.get("port")?))
+        // The import's own link announces no port, and Sentinel cannot promote it.
+        let port = fields.get("port").filter(|port| *port != "0")?;
+        Some(format!("{}:{port}", fields.get("ip")?))
     });
     Ok(addresses.collect())
 }

@@ -118,13 +118,13 @@ impl Census {
     }
 }
 
-/// Whether the server may have started from a snapshot since `old` was the primary. A failover and
-/// a restart with an append-only file lose only the last moments.
+/// Whether the server may have started from a snapshot since `old` was the primary. A failover loses
+/// only the last moments. An append-only file proves nothing: it may come from a backup too.
 fn may_be_rewound(old: &SourceShard, info: &Info) -> bool {
     // A snapshot has the old replication ID too. The uptime may be rounded up.
     let is_promoted = info.text("master_replid2") == old.history
         && info.number("uptime_in_seconds") > now_ms().abs_diff(old.seen_ms).div_ceil(1000);
-    info.text("run_id") != old.process && !is_promoted && info.number("aof_enabled") == 0
+    info.text("run_id") != old.process && !is_promoted
 }
 
 /// Fails if the primary has restarted, and differs in a key of a complete copy.

@@ -143,7 +143,8 @@ impl Feed for Psync {
                     rdb.reader.leftover().get(*mark_bytes..).filter(|_| rdb.reader.is_ended());
                 if let Some(rest) = rest.map(<[u8]>::to_vec) {
                     primary.end_copy(target)?;
-                    self.stage = Stage::Stream;
+                    // That can take minutes, and the source is silent until it is acknowledged.
+                    (self.stage, self.heard) = (Stage::Stream, Instant::now());
                     self.apply(&rest, primary, target)?;
                 }
             }

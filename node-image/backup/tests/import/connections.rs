@@ -59,12 +59,13 @@ fn an_overflowing_output_buffer_is_named() {
         source.fill("k", 100);
         let limit = ["CONFIG", "SET", "client-output-buffer-limit", "replica 64kb 0 0"];
         assert_eq!(source.connect().call(&limit).unwrap(), "OK");
-        assert_eq!(source.ask("CONFIG SET rdb-key-save-delay 30000"), "OK");
+        assert_eq!(source.ask("CONFIG SET rdb-key-save-delay 200000"), "OK");
         let import = Import::start(1, source.job());
         eventually("the source forks", || source.info("rdb_bgsave_in_progress") == "1");
         (0..20).for_each(|_| drop(source.ask(&format!("SET big {}", "x".repeat(50_000)))));
-        let message = import.until_failure("SourceUnavailable");
-        assert!(message.contains("client-output-buffer-limit for the class replica"), "{message}");
+        // The next copy moves the message from the failure to the step.
+        let limit = "client-output-buffer-limit for the class replica";
+        import.until("the limit is named", |state| format!("{:?}", state.load).contains(limit));
     }
 }
 

@@ -96,6 +96,8 @@ fn sentinel_finds_no_server_that_accepts_writes_during_the_pause() {
     first.kill();
     import.restart_agent();
     import.until_following();
+    let replicas = || second.ask("SENTINEL REPLICAS main");
+    eventually("Sentinel lists the import", || replicas().contains("127.0.0.1:0"));
     import.cut_over(paused()).unwrap();
     import.agent.kill();
     eventually("Sentinel gives up the primary", || second.log().contains("+try-failover"));
@@ -214,7 +216,8 @@ fn a_cutover_notices_that_the_endpoint_has_moved() {
     import.until_following();
     endpoint.change(|rules| rules.backend = new.port);
     assert!(import.cut_over(Cutover::default()).unwrap_err().contains("another server"));
-    import.until("it copies the new server", |state| state.lag.is_some() && import.copies() == 2);
+    import.until("it copies the new server", |_| import.copies() == 2);
+    import.until_following();
     import.cut_over(Cutover::default()).unwrap();
     assert_eq!(import.keys(), 101);
 }

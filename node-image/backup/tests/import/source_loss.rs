@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_testkit::content::{self, assert_same};
 use holdfast_testkit::writes::load_library;
 use holdfast_testkit::{eventually, free_port};
-use holdfast_wire::backup_agent::{Cutover, ImportJob};
+use holdfast_wire::backup_agent::{Cutover, ImportJob, Job};
 
 use crate::harness::{Import, Source, job_at};
 use crate::relay::{Relay, Rules};
@@ -76,7 +76,8 @@ fn a_consent_gives_up_one_copy_only() {
 fn a_consent_restarts_an_import_that_follows() {
     let (_source, mut import) = following(100);
     import.instructions.recopy = Some("1".to_owned());
-    import.until("it copies again", |state| state.lag.is_some() && import.copies() == 2);
+    import.until("it copies again", |_| import.copies() == 2);
+    import.until_following();
     import.cut_over(Cutover::default()).unwrap();
     assert_eq!((import.keys(), import.copies()), (100, 2));
 }
@@ -112,6 +113,37 @@ fn a_source_that_restarts_from_an_older_snapshot_does_not_replace_the_copy() {
 }
 
 #[test]
+fn a_source_that_is_rebuilt_with_an_append_only_file_does_not_replace_the_copy() {
+    let (mut source, mut import) = following(200);
+    import.agent.kill();
+    source.server.add_args(&["--appendonly", "yes"]);
+    source.server.restart();
+    source.fill("k", 199);
+    import.restart_agent();
+    assert!(import.until_failure("SourceLostData").contains("k199"));
+}
+
+#[test]
+fn a_copy_that_has_outgrown_the_cluster_is_replaced_once_the_source_fits() {
+    let source = Source::ours(&[]);
+    source.fill("k", 1000);
+    let import = Import::start_with(1, &["maxmemory", "24mb"], Job::Import(source.job()));
+    import.until_following();
+    (0..40).for_each(|key| drop(source.ask(&format!("SETRANGE big{key} 1000000 x"))));
+    import.until_failure("TargetTooSmall");
+    (0..40).for_each(|key| drop(source.ask(&format!("DEL big{key}"))));
+    import.until("it follows", |state| state.lag.is_some() && import.keys() == 1000);
+}
+
+#[test]
+fn a_forced_cutover_of_a_copy_that_does_not_fit_is_refused() {
+    let (mut source, mut import) = following(100);
+    source.server.kill();
+    assert_eq!(import.nodes[0].ask("CONFIG SET maxmemory 1"), "OK");
+    assert!(import.cut_over(forced()).unwrap_err().contains("maxMemory"));
+}
+
+#[test]
 fn a_source_that_restarts_with_all_its_data_is_followed_again() {
     for has_aof in ["no", "yes"] {
         let mut source = Source::ours(&["--appendonly", has_aof, "--appendfsync", "always"]);
@@ -121,13 +153,13 @@ fn a_source_that_restarts_with_all_its_data_is_followed_again() {
         import.until_following();
         import.agent.kill();
         eventually("the key expires", || source.ask("EXISTS brief") == "0");
-        let write = if has_aof == "yes" { "SET k7 newer" } else { "SAVE" };
-        assert_eq!(source.ask(write), "OK");
+        assert_eq!(source.ask("SET later 1"), "OK");
+        source.save();
         source.server.restart();
         import.restart_agent();
         import.until_following();
         import.cut_over(Cutover::default()).unwrap();
-        assert_same(write, &import.content(&[]), &content::of(&source, &[]));
+        assert_same(has_aof, &import.content(&[]), &content::of(&source, &[]));
     }
 }
 
@@ -174,6 +206,19 @@ fn a_partial_copy_is_kept_but_not_opened_and_a_refused_force_stays_refused() {
 
 #[test]
 fn a_source_that_dies_during_a_new_copy_leaves_every_key() {
+    force_during_a_new_copy(|source, import| {
+        source.server.kill();
+        import.until_failure("SourceUnavailable");
+        import.restart_agent();
+    });
+}
+
+#[test]
+fn a_source_that_freezes_during_a_new_copy_does_not_prevent_a_forced_cutover() {
+    force_during_a_new_copy(|source, _| source.signal("STOP"));
+}
+
+fn force_during_a_new_copy(interrupt: fn(&mut Source, &mut Import)) {
     let mut source = Source::ours(&["--notify-keyspace-events", "EA"]);
     source.fill("k", 3000);
     load_library(&mut source.connect(), "first");
@@ -184,9 +229,7 @@ fn a_source_that_dies_during_a_new_copy_leaves_every_key() {
     proxy.change(|rules| rules.delay = Duration::from_millis(50));
     import.restart_agent();
     import.until("some keys have arrived again", |state| state.load.done > 300);
-    source.server.kill();
-    import.until_failure("SourceUnavailable");
-    import.restart_agent();
+    interrupt(&mut source, &mut import);
     assert!(import.cut_over(forced()).unwrap().contains("some keys are older"));
     assert_same("import", &import.content(&[]), &original);
 }

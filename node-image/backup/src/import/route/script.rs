@@ -59,12 +59,15 @@ impl Run {
         self.calls_after_miss += usize::from(!self.missed.is_empty());
         self.is_uncertain |= is(&["dbsize", "sort", "swapdb"]);
         let is_write = table::get().find_request(args).is_some_and(|command| command.is_write());
+        // The router splits these two into writes without a condition.
+        let has_failed = reply.as_bytes().starts_with(b"-")
+            || is(&["msetnx", "smove"]) && reply.as_bytes() == b":0\r\n";
         if self.calls_after_miss > CALLS_AFTER_MISS_MAX {
             *reply = ReplyBuf::new(reply.protocol());
             reply.error("ERR a key is missing");
         } else if is(&SORTED) {
             sort(reply);
-        } else if is_write && !reply.as_bytes().starts_with(b"-") {
+        } else if is_write && !has_failed {
             self.writes.push((db, args.iter().map(|arg| arg.to_vec()).collect()));
         }
     }
