@@ -24,7 +24,7 @@ use futures::stream::{self, StreamExt};
 
 use crate::api::{Carried, RedisClusterStatus};
 use crate::observe::Observation;
-use crate::plan::{Plan, Step};
+use crate::plan::{BackupStep, Plan, Step};
 use crate::report::{Outcome, Report};
 use crate::runtime::OperatorContext;
 use crate::runtime::cache::ClusterKey;
@@ -319,12 +319,14 @@ async fn perform(
     };
     let namespace = observation.object.namespace().unwrap_or_default();
     let cluster = observation.object.name_any();
-    match (&result, effect) {
-        (Ok(()), Effect::Status(_) | Effect::Publish(_)) => {
-            tracing::debug!(namespace, cluster, "Done: {}.", effect.in_prose());
-        }
-        (Ok(()), _) => tracing::info!(namespace, cluster, "Done: {}.", effect.in_prose()),
-        (Err(e), _) => tracing::warn!(namespace, cluster, error = %e, "An action failed."),
+    let is_routine = match effect {
+        Effect::Backup(step) => matches!(**step, BackupStep::Instruct(..)),
+        _ => matches!(effect, Effect::Status(_) | Effect::Publish(_)),
+    };
+    match &result {
+        Ok(()) if is_routine => tracing::debug!(namespace, cluster, "Done: {}.", effect.in_prose()),
+        Ok(()) => tracing::info!(namespace, cluster, "Done: {}.", effect.in_prose()),
+        Err(e) => tracing::warn!(namespace, cluster, error = %e, "An action failed."),
     }
     let labels = EffectLabels {
         effect: effect.name().to_owned(),

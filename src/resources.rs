@@ -24,7 +24,7 @@ mod stateful_set;
 mod users;
 
 pub use agent::{AGENT_PROGRAM, agent_name, agent_names, agent_objects, backup_directory};
-pub(crate) use agent::{agent_client_port, agent_objects_keeping};
+pub(crate) use agent::{agent_client_port, agent_name_with_nodes, agent_objects_keeping};
 pub use arbiters::{arbiter_objects, arbiter_pod_name, arbiter_revision, arbiters_name};
 pub use certificate::CertificatePolicy;
 pub(crate) use config_map::{backlog_in, directive_in, revision_in};

@@ -32,8 +32,8 @@ pub(super) struct BackupHistory {
 }
 
 impl BackupHistory {
-    /// The agent is asked only if `has_time`, so that it cannot delay a failover. An answer
-    /// renews its mandate to delete from the store, so a pod that will be replaced is never asked.
+    /// The agent is asked only if `has_time`, so that it cannot delay a failover. A pod that will
+    /// be replaced is never asked, and so gets no mandate to delete from the store.
     pub(super) async fn observe(
         &mut self,
         ctx: &OperatorContext,

@@ -19,7 +19,7 @@ use super::{Context, Plan, Step, WaitingFor};
 use crate::api::{BootstrapStage, RedisBackup, RedisBackupStatus};
 use crate::facts::{ObjectFact, Observed};
 use crate::resources::{
-    Kind, Object, agent_client_port, agent_name, agent_names, agent_objects_keeping,
+    Kind, Object, agent_client_port, agent_name_with_nodes, agent_names, agent_objects_keeping,
 };
 use crate::validate::ValidatedCluster;
 pub(crate) use schedule::due;
@@ -33,10 +33,8 @@ const LAST_UPLOAD_MS: u64 = 6000;
 pub enum BackupStep {
     /// Sends instructions to the agent at this IP address.
     Instruct(String, Instructions),
-    /// Deletes the agent's outdated pod, by name and uid.
+    /// Deletes the agent's pod, by name and uid. A stranded one gets no grace period.
     ReplaceAgent(String, String),
-    /// Deletes the agent's pod without waiting for its lost kubelet, by name and uid.
-    ForceDeleteAgent(String, String),
     /// Creates the RedisBackup of this name for the schedule.
     Create(String),
     /// Writes the status of a RedisBackup, by name and uid.
@@ -50,7 +48,6 @@ impl fmt::Display for BackupStep {
         match self {
             Self::Instruct(..) => f.write_str("instruct the backup agent"),
             Self::ReplaceAgent(name, _) => write!(f, "delete the outdated Pod {name}"),
-            Self::ForceDeleteAgent(name, _) => write!(f, "force-delete Pod {name}"),
             Self::Create(name) => write!(f, "create RedisBackup {name}"),
             Self::Status(name, _, status) => {
                 write!(f, "mark RedisBackup {name} as {:?}", status.phase)
@@ -68,7 +65,7 @@ impl From<BackupStep> for Step {
 
 pub(super) fn objects(context: &Context<'_>) -> Vec<Object> {
     let (cluster, observed) = (context.cluster, context.observed);
-    let live = agent_name(cluster).and_then(|name| set_named(observed, &name));
+    let live = agent_name_with_nodes(cluster).and_then(|name| set_named(observed, &name));
     let (origin, live) = (observed.backups.origin.as_deref(), live.map(|set| &set.live));
     agent_objects_keeping(cluster, context.cluster_id, origin, live.unwrap_or(&Value::Null))
 }
@@ -103,13 +100,13 @@ pub(super) fn stop_agent(context: &Context<'_>, plan: &mut Plan) {
 /// The store is fenced against a second agent, so this needs no proof of death.
 pub(super) fn release_stranded_agent(observed: &Observed, plan: &mut Plan) {
     if let Some(agent) = observed.backups.agent.as_ref().filter(|agent| agent.is_stranded) {
-        plan.steps.push(BackupStep::ForceDeleteAgent(agent.name.clone(), agent.uid.clone()).into());
+        plan.steps.push(BackupStep::ReplaceAgent(agent.name.clone(), agent.uid.clone()).into());
     }
 }
 
 pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
     let (cluster, facts, name) =
-        (context.cluster, &context.observed.backups, agent_name(context.cluster));
+        (context.cluster, &context.observed.backups, agent_name_with_nodes(context.cluster));
     release_stranded_agent(context.observed, plan);
     // The running agent may have another destination than the spec.
     let is_edited =
@@ -126,7 +123,8 @@ pub(super) fn backups(context: &Context<'_>, plan: &mut Plan) {
         }
         Some(agent) if agent.is_fresh => steps.extend(facts.state().and_then(|state| {
             let desired = instructions(context, has_data, state);
-            (state.instructions != desired).then(|| BackupStep::Instruct(agent.ip.clone(), desired))
+            let is_due = state.needs_mandate || state.instructions != desired;
+            is_due.then(|| BackupStep::Instruct(agent.ip.clone(), desired))
         })),
         _ => {}
     }

@@ -19,8 +19,8 @@ use super::{Context, Plan, arbiters, connection, deletion};
 use crate::api::{DeletionPolicy, ExternalKind, RetentionPolicy, SecretPurpose};
 use crate::facts::{CertificateFact, ObjectFact, TakenName};
 use crate::resources::{
-    Kind, Object, agent_name, foundations, is_of_a_role, is_within, lacks_tls, pod_of_external,
-    stateful_set,
+    Kind, Object, agent_name_with_nodes, foundations, is_of_a_role, is_within, lacks_tls,
+    pod_of_external, stateful_set,
 };
 use crate::validate::{PasswordSource, ValidatedCluster};
 
@@ -174,7 +174,9 @@ fn prune(context: &Context<'_>, desired: &[Object], tls: &Transition, plan: &mut
         let may_go = match fact.kind {
             Kind::PodDisruptionBudget | Kind::NetworkPolicy | Kind::PodMonitor => true,
             // Those of the shards are not among the objects. A restore outlasts its RedisBackup.
-            Kind::StatefulSet => agent_name(context.cluster).as_ref() != Some(&fact.name),
+            Kind::StatefulSet => {
+                agent_name_with_nodes(context.cluster).as_ref() != Some(&fact.name)
+            }
             Kind::Service if is_of_a_role(&context.cluster.name, &fact.name) => true,
             // cert-manager can be set to delete the Secret with it.
             Kind::Certificate => !tls.holds_templates,

@@ -16,6 +16,8 @@ use crate::resources::backup_directory;
 
 const WINDOWS_MAX: usize = 16;
 const LAG_MS_MAX: i64 = 30_000;
+/// Final marks that precede the last pod's end by more than this are from an earlier shutdown.
+const EXIT_MS_MAX: i64 = 300_000;
 pub(super) const INCOMPLETE: &str = "ArchiveIncomplete";
 
 /// The agent's failures that need the user.
@@ -111,10 +113,15 @@ impl Facts<'_, '_> {
             && self.is_stopping()
             && self.observed.pods.is_empty()
         {
+            let gone_ms = self.observed.at_ms - self.observed.backups.without_nodes_ms as i64;
+            let is_old = archived_ms(state).is_some_and(|to_ms| to_ms < gone_ms - EXIT_MS_MAX);
             return match state.failures.get("upload") {
                 Some(failure) => failed(failure),
                 None if state.is_behind => {
                     no("ArchiveLagging", "the last writes are not stored yet")
+                }
+                None if state.is_unfinished || state.revision == 0 || is_old => {
+                    no("ArchiveLagging", "the agent has not read the end of every shard's stream")
                 }
                 None => no("Hibernated", "the cluster is hibernated"),
             };
@@ -194,7 +201,7 @@ pub(super) fn event(step: &Step, facts: &BackupFacts) -> Option<EventNote> {
     let before = |name: &String| facts.objects.iter().find(|backup| backup.name_any() == *name);
     let (name, status) = match &**step {
         BackupStep::Status(name, _, status) => (name, status),
-        BackupStep::ForceDeleteAgent(name, _) => {
+        BackupStep::ReplaceAgent(name, _) if facts.agent.as_ref()?.is_stranded => {
             let text = format!("force-deleted pod {name}: its kubelet does not respond");
             return Some(note(true, "PodForceDeleted", text));
         }

@@ -42,8 +42,13 @@ pub fn agent_names(cluster: &str) -> [String; 2] {
     [format!("{cluster}-bootstrap"), format!("{cluster}-backup")]
 }
 
-/// The name of the StatefulSet that a cluster needs while it has nodes, if any.
+/// The name of the StatefulSet that the spec asks for, if any.
 pub fn agent_name(cluster: &ValidatedCluster) -> Option<String> {
+    agent_name_with_nodes(cluster).filter(|_| !cluster.hibernate)
+}
+
+/// The same while the cluster has nodes. The archive goes on until a hibernation has stopped them.
+pub(crate) fn agent_name_with_nodes(cluster: &ValidatedCluster) -> Option<String> {
     let [bootstrap, backup] = agent_names(&cluster.name);
     match cluster.backups.stage {
         BootstrapStage::Completed => cluster.backups.backup.as_ref().map(|_| backup),
@@ -68,18 +73,21 @@ pub fn agent_objects(
     cluster_id: ClusterId,
     origin: Option<&RedisBackup>,
 ) -> Vec<Object> {
+    if cluster.hibernate {
+        return Vec::new();
+    }
     agent_objects_keeping(cluster, cluster_id, origin, &Value::Null)
 }
 
-/// The same, but the `live` StatefulSet keeps the template of an earlier release until that would
-/// change anyway. So an upgrade of the operator restarts no agent.
+/// The same while the cluster has nodes. The `live` StatefulSet keeps the template of an earlier
+/// release until that would change anyway. So an operator upgrade restarts no agent.
 pub(crate) fn agent_objects_keeping(
     cluster: &ValidatedCluster,
     cluster_id: ClusterId,
     origin: Option<&RedisBackup>,
     live: &Value,
 ) -> Vec<Object> {
-    let Some(name) = agent_name(cluster) else { return Vec::new() };
+    let Some(name) = agent_name_with_nodes(cluster) else { return Vec::new() };
     let id = cluster_id.to_string();
     let render = |template| stateful_set(cluster, &id, origin, name.clone(), template);
     let revision =

@@ -97,11 +97,13 @@ impl Agent {
             lock(&self.state).instructions = instructions;
             *lock(&self.contact_ms) = Some(now_ms());
         }
-        lock(&self.contact_ms).iter_mut().for_each(|at_ms| *at_ms = now_ms());
+        let needs_mandate =
+            matches!(self.settings.job, Some(Job::Backup(_))) && self.now().is_renewal_due();
         // A backup is listed before its task finishes, so the tasks are read first.
         let tasks =
             lock(&self.tasks).iter().map(|(key, meter)| (key.clone(), meter.read())).collect();
-        let state = State { tasks, load: self.load.read(), ..lock(&self.state).clone() };
+        let state =
+            State { tasks, needs_mandate, load: self.load.read(), ..lock(&self.state).clone() };
         socket.write_all(format!("{}\n", serde_json::to_string(&state)?).as_bytes())
     }
 

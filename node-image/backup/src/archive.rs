@@ -58,6 +58,8 @@ struct Live {
     has_writes: bool,
     /// The catalog was deleted or damaged, so other objects may be too.
     has_doubt: bool,
+    /// The last mark that this process has read was the final one of the last shard.
+    has_stopped: bool,
 }
 
 /// The times that can be restored.
@@ -68,6 +70,8 @@ pub(crate) struct Offer {
     pub(crate) archived_ms: Option<i64>,
     /// There are later writes.
     pub(crate) is_behind: bool,
+    /// Some shard has not been seen to shut down.
+    pub(crate) is_unfinished: bool,
 }
 
 pub(crate) struct Archive {
@@ -117,10 +121,11 @@ impl Archive {
             (live.written_ms, live.has_writes) = (live.written_ms.max(next_second(before)), true);
         }
         let is_open = live.history.append(stream, start, chunk);
-        if chunk.marks.last().is_some_and(|(_, mark)| mark.is_final)
-            && live.history.catalog.has_stopped()
-        {
-            live.history.catalog.seal();
+        if let Some((_, mark)) = chunk.marks.last() {
+            live.has_stopped = mark.is_final && live.history.catalog.has_stopped();
+            if live.has_stopped {
+                live.history.catalog.seal();
+            }
         }
         is_open
     }
@@ -165,12 +170,13 @@ impl Archive {
         let stored = lock(&self.stored);
         let (mut catalog, live) = (stored.catalog.clone(), lock(&self.live));
         let (written_ms, newest) = (live.written_ms, live.history.catalog.clone());
+        let is_unfinished = !live.has_stopped;
         drop(live);
         catalog.trim(stored.cutoff_ms, 0);
         let windows = catalog.windows();
         let end_ms = windows.last().map(|(_, end_ms)| *end_ms);
         let is_behind = end_ms < Some(written_ms);
         let archived_ms = if is_behind { end_ms } else { end_ms.max(newest.end_ms()) };
-        Offer { windows, archived_ms, is_behind }
+        Offer { windows, archived_ms, is_behind, is_unfinished }
     }
 }

@@ -57,6 +57,8 @@ pub(crate) struct Retention {
     /// The public keys that the store's objects need.
     keys: BTreeSet<String>,
     due_ms: i64,
+    /// When the runs began to fail.
+    failing_since_ms: Option<i64>,
     /// The next audit looks for every object at once.
     is_thorough: bool,
     /// The requests of the last run, if it had a mandate.
@@ -102,9 +104,14 @@ impl Retention {
     }
 
     /// Fails if something that is retained needs a key that the agent lacks.
-    pub(crate) fn check_keys(&self, store: &dyn Store) -> Result {
+    pub(crate) fn check_keys(&self, store: &dyn Store, archive: &Archive) -> Result {
         let keys = store.keys()?;
-        let Some(missing) = self.keys.iter().find(|key| !keys.has(key)) else { return Ok(()) };
+        // The archive adds bases between two runs.
+        let missing = archive.with_catalog(|catalog| {
+            let of_bases = catalog.bases().filter_map(|base| base.key.as_ref());
+            self.keys.iter().chain(of_bases).find(|key| !keys.has(key)).cloned()
+        });
+        let Some(missing) = missing else { return Ok(()) };
         Reason::InvalidSettings.fail(format!(
             "retained backups or times are encrypted for {missing}; put its secret key back into \
              age.key of encryptionSecret, below the current one"
@@ -119,8 +126,15 @@ impl Retention {
         let deletes = run.requests.delete.iter().any(|id| self.inventory.has(id));
         self.is_thorough |= is_thorough || deletes;
         let is_finished = self.apply(run, now);
-        self.due_ms =
-            (run.clock)().now_ms + if is_finished == Ok(true) { INTERVAL_MS } else { RETRY_MS };
+        let since_ms = self.failing_since_ms.unwrap_or(now.now_ms);
+        self.failing_since_ms = is_finished.is_err().then_some(since_ms);
+        let delay_ms = match is_finished {
+            Ok(true) => INTERVAL_MS,
+            Ok(false) => RETRY_MS,
+            // A store may refuse deletions for months, and each attempt lists it.
+            Err(_) => ((now.now_ms - since_ms) / 10).clamp(RETRY_MS, INTERVAL_MS),
+        };
+        self.due_ms = (run.clock)().now_ms + delay_ms;
         is_finished.map(drop)
     }
 

@@ -234,6 +234,8 @@ pub struct State {
     pub revision: u32,
     /// The instructions that it follows.
     pub instructions: Instructions,
+    /// It soon stops deleting from the store, unless it gets its instructions again.
+    pub needs_mandate: bool,
     /// By [`Task::key`], the tasks that have started.
     pub tasks: BTreeMap<String, Progress>,
     /// By ID, the backups in the store. `None` until it has been listed.
@@ -245,6 +247,8 @@ pub struct State {
     pub archived_ms: Option<i64>,
     /// The agent has read writes that cannot be restored yet.
     pub is_behind: bool,
+    /// The archive lacks the final mark of some shard, so that shard may have had later writes.
+    pub is_unfinished: bool,
     /// The IDs in [`Instructions::delete`] that are no longer in the store.
     pub deleted: BTreeSet<String>,
     /// By activity, the errors that are being retried.

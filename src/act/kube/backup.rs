@@ -23,10 +23,9 @@ pub(super) async fn perform(
             return answer.map(drop).map_err(|source| ActError::Agent { what: what(), source });
         }
         BackupStep::ReplaceAgent(name, uid) => {
-            return delete(ctx, key, Deleted::Pod, name, uid, &what).await;
-        }
-        BackupStep::ForceDeleteAgent(name, uid) => {
-            return delete(ctx, key, Deleted::ForcedPod, name, uid, &what).await;
+            let is_stranded = observation.observed.backups.agent.iter().any(|one| one.is_stranded);
+            let how = if is_stranded { Deleted::ForcedPod } else { Deleted::Pod };
+            return delete(ctx, key, how, name, uid, &what).await;
         }
         BackupStep::Delete(name, uid) => {
             let api = Api::<RedisBackup>::namespaced(ctx.client.clone(), &key.namespace);

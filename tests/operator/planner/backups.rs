@@ -2,7 +2,7 @@
 
 use holdfast::api::{BootstrapStage, Carried};
 use holdfast::facts::AgentFact;
-use holdfast::plan::{Step, plan};
+use holdfast::plan::{Plan, Step, plan, plan_for_invalid_spec};
 use holdfast::report::{Outcome, report};
 use holdfast_wire::backup_agent::{Failure, State};
 use serde_json::{Value, json};
@@ -139,14 +139,20 @@ fn a_backup_that_completed_before_the_store_was_listed_can_be_kept() {
 
 #[test]
 fn a_hibernation_that_leaves_writes_out_of_the_archive_says_so() {
-    for is_behind in [false, true] {
+    for cause in ["none", "behind", "unfinished", "old agent", "earlier shutdown"] {
         let store = json!({"destination": {"url": "s3://a"}, "continuous": true});
         let spec = json!({"shards": 1, "replicasPerShard": 0, "backup": store});
         let mut world = World::new(spec);
         world.spec["storage"] = json!({"size": "1Gi"});
         world.spec["persistence"] = json!({"mode": "aof"});
         run(&mut world, 20);
-        state(&mut world).is_behind = is_behind;
+        state(&mut world).is_behind = cause == "behind";
+        state(&mut world).is_unfinished = cause == "unfinished";
+        world.agent.is_old = cause == "old agent";
+        if cause == "earlier shutdown" {
+            state(&mut world).windows = vec![(0, world.now_ms - 900_000)];
+        }
+        let is_behind = cause != "none";
         world.spec["hibernate"] = json!(true);
         let events = run(&mut world, 60).1;
         assert!(condition(&world, "Hibernated").starts_with("True"));
@@ -230,4 +236,16 @@ fn an_edit_of_a_finished_bootstrap_is_reported_until_it_is_undone() {
     world.spec = original;
     run(&mut world, 1);
     assert!(condition(&world, "Bootstrapped").starts_with("True Completed"));
+}
+
+#[test]
+fn the_mandate_to_delete_is_renewed_only_while_edits_reach_the_agent() {
+    let mut world = archiving();
+    let renews = |plan: Plan| plan.steps.iter().any(|step| step.to_string().contains("instruct"));
+    assert!(!renews(plan(&world.cluster(), &world.observe())));
+    state(&mut world).needs_mandate = true;
+    assert!(renews(plan(&world.cluster(), &world.observe())));
+    assert!(!renews(plan_for_invalid_spec(&world.cluster(), &world.observe())));
+    world.spec["backup"]["retention"] = json!("90d");
+    assert!(!renews(plan(&world.cluster(), &world.observe())));
 }

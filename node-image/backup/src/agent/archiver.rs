@@ -102,9 +102,10 @@ fn publish(agent: &Agent, store: &dyn Store, archive: &Archive, urgency: Urgency
     let is_behind = archive.offer().is_behind;
     lock(&agent.state).is_behind = is_behind;
     let is_stored = agent.note("upload", archive.publish(store, agent.now(), urgency)).is_some();
-    let Offer { windows, archived_ms, is_behind } = archive.offer();
+    let Offer { windows, archived_ms, is_behind, is_unfinished } = archive.offer();
     let mut state = lock(&agent.state);
-    (state.windows, state.archived_ms, state.is_behind) = (windows, archived_ms, is_behind);
+    (state.windows, state.archived_ms) = (windows, archived_ms);
+    (state.is_behind, state.is_unfinished) = (is_behind, is_unfinished);
     is_stored
 }
 

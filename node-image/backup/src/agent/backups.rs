@@ -53,7 +53,7 @@ impl Backups<'_> {
         if has_doubt || self.retention.is_due(&self.requests(), agent.now()) {
             self.maintain(has_doubt);
         }
-        agent.note("keys", self.retention.check_keys(self.store));
+        agent.note("keys", self.retention.check_keys(self.store, self.archive));
         let is_new = |task: &&Task| !lock(&agent.tasks).contains_key(&task.key());
         let next = |instructions: &Instructions| instructions.tasks.iter().find(is_new).cloned();
         if let Some(task) = agent.wait(Duration::from_millis(500), next) {

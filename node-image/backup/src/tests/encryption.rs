@@ -67,7 +67,7 @@ fn an_old_key_is_needed_only_until_its_data_has_expired() {
         cluster.store.shared().keys = now;
         times.push(run(&mut cluster, &mut agent, backup));
     }
-    agent.retention.check_keys(&cluster.store).unwrap();
+    agent.retention.check_keys(&cluster.store, &agent.archive).unwrap();
     let check =
         |cluster: &Cluster, at_ms| cluster.check(None, Some(at_ms), at_ms - 1000..at_ms + 1000);
     times.iter().for_each(|at_ms| check(&cluster, *at_ms).unwrap());
@@ -76,12 +76,12 @@ fn an_old_key_is_needed_only_until_its_data_has_expired() {
     let restores = |id| cluster.check(Some(id), None, 0..i64::MAX).is_ok();
     assert_eq!(["plain", "old", "new"].map(restores), [true, false, true]);
     check(&cluster, times[2]).unwrap();
-    let error = agent.retention.check_keys(&cluster.store).unwrap_err();
+    let error = agent.retention.check_keys(&cluster.store, &agent.archive).unwrap_err();
     assert!(error.message.contains(&old.to_public().to_string()), "{error}");
 
     cluster.pass(2 * 3_600_000);
     run(&mut cluster, &mut agent, "last");
-    agent.retention.check_keys(&cluster.store).unwrap();
+    agent.retention.check_keys(&cluster.store, &agent.archive).unwrap();
 }
 
 #[test]
@@ -125,4 +125,16 @@ fn a_key_file_without_a_secret_key_is_refused_without_repeating_it() {
             error.message.contains("age.key") && (text.is_empty() || !error.message.contains(text))
         );
     }
+}
+
+#[test]
+fn the_loss_of_a_new_key_is_noticed_before_the_next_run_of_retention() {
+    let mut cluster = Cluster::new(7, Memory::default());
+    cluster.store.shared().keys = keys(&[&Identity::generate()]);
+    let mut agent = Agent::start(&cluster, None);
+    agent.run_retention().unwrap();
+    agent.read(&mut cluster);
+    agent.upload().unwrap();
+    cluster.store.shared().keys = keys(&[&Identity::generate()]);
+    assert!(agent.retention.check_keys(&cluster.store, &agent.archive).is_err());
 }

@@ -290,3 +290,19 @@ fn a_lost_catalog_that_cannot_be_written_again_causes_one_audit() {
     assert!(cluster.store.get(CATALOG).unwrap().is_some());
     check_offered(&cluster, &agent);
 }
+
+#[test]
+fn a_run_that_keeps_failing_is_tried_less_and_less_often() {
+    let (mut cluster, mut agent) = later(Some(1));
+    let mut runs = 0;
+    for _ in 0..8640 {
+        cluster.pass(10_000);
+        agent.contact();
+        if agent.retention.is_due(&agent.requests, agent.now()) {
+            cluster.store.fail([(0, Fault::Refused)]);
+            agent.run_retention().unwrap_err();
+            runs += 1;
+        }
+    }
+    assert!((24..100).contains(&runs), "{runs} runs in a day");
+}

@@ -33,7 +33,8 @@ fn stop(shards: usize) -> (Cluster, Agent) {
 
 #[test]
 fn the_newest_state_has_the_last_write_of_each_shard_that_has_shut_down() {
-    let (cluster, _) = stop(3);
+    let (cluster, agent) = stop(3);
+    assert!(!agent.archive.offer().is_unfinished);
     cluster.check(None, None, i64::MAX..i64::MAX).unwrap();
     let times = seconds(&cluster.store);
     assert!(times.len() >= 11 && times.is_sorted_by(|a, b| a + 1000 == *b), "{times:?}");
@@ -45,6 +46,7 @@ fn the_newest_state_has_the_last_write_of_each_shard_that_has_shut_down() {
 #[test]
 fn a_shard_that_has_shut_down_holds_up_the_window_until_the_agent_finishes() {
     let (cluster, agent) = stop(2);
+    assert!(agent.archive.offer().is_unfinished);
     assert!(
         seconds(&cluster.store).len() <= 4,
         "it may have a successor that the agent cannot see"

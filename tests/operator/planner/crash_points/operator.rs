@@ -187,8 +187,7 @@ impl Operator {
         {
             return false;
         }
-        let has_agent =
-            cluster.hibernate || agent_name(&cluster).is_none() || observed.backups.agent.is_some();
+        let has_agent = agent_name(&cluster).is_none() || observed.backups.agent.is_some();
         let is_loaded = has_agent && cluster.backups.stage == BootstrapStage::Completed;
         is_loaded && !is_stale && plan.steps.is_empty() && plan.waiting_on.is_empty()
     }

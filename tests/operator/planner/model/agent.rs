@@ -73,7 +73,9 @@ impl World {
 
     fn agent_revision(&self) -> Option<&Value> {
         self.spec.get("backup").or(self.spec.get("bootstrap"))?;
-        let set = self.objects.get(&(Kind::StatefulSet, agent_name(&self.cluster())?))?;
+        let mut awake = self.cluster();
+        awake.hibernate = false;
+        let set = self.objects.get(&(Kind::StatefulSet, agent_name(&awake)?))?;
         Some(&set["spec"]["template"]["metadata"]["labels"][LABEL_REVISION])
     }
 
@@ -146,8 +148,7 @@ impl World {
                 }
                 agent.process.as_mut().ok_or("no agent")?.1.instructions = given;
             }
-            BackupStep::ReplaceAgent(..) => agent.process = None,
-            BackupStep::ForceDeleteAgent(..) => (agent.process, agent.is_stranded) = (None, false),
+            BackupStep::ReplaceAgent(..) => (agent.process, agent.is_stranded) = (None, false),
             BackupStep::Create(name) => {
                 let metadata = json!({"name": name, "labels": {LABEL_SCHEDULED: "true"}});
                 let object = json!({"metadata": metadata, "spec": {"cluster": "cache"}});
