@@ -319,6 +319,10 @@ async fn verify(session: &Session, name: &str, wait: &Wait) -> Result<(), Plugin
             "no running cluster uses the store of RedisBackup {name}; use holdfast backup verify"
         ));
     }
+    let cluster = &backup.spec.cluster;
+    if session.cluster(cluster).await.is_ok_and(|cluster| cluster.spec.hibernate) {
+        return refuse(format!("{cluster} is hibernated; wake it, or use holdfast backup verify"));
+    }
     let request = Timestamp::now().to_string();
     session.annotate_backup(name, ANNOTATION_VERIFY, Some(&request)).await?;
     follow(session, wait, async || {

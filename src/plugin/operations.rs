@@ -153,7 +153,13 @@ pub(super) async fn hibernate(
     follow(session, name, timeout, &format!("{name} is {phase}"), |cluster, status| {
         status.phase == phase && cluster.metadata.generation == Some(status.observed_generation)
     })
-    .await
+    .await?;
+    let conditions = session.cluster(name).await?.status.unwrap_or_default().conditions;
+    for condition in conditions.iter().filter(|one| hibernate && one.reason == "ArchiveIncomplete")
+    {
+        session.say(format!("Warning: {}.", condition.message));
+    }
+    Ok(())
 }
 
 /// Fences or unfences a pod.

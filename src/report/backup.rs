@@ -178,13 +178,25 @@ impl Facts<'_, '_> {
 }
 
 /// Warns of each period that cannot be restored, unless the last status showed it already.
-pub(super) fn gap_events(old: Option<&BackupStatus>, new: Option<&BackupStatus>) -> Vec<EventNote> {
+/// Retention explains the loss of the times before `cutoff_ms`.
+pub(super) fn gap_events(
+    old: Option<&BackupStatus>,
+    new: Option<&BackupStatus>,
+    cutoff_ms: i64,
+) -> Vec<EventNote> {
     fn gaps(windows: &[RecoveryWindow]) -> impl Iterator<Item = (&String, &String)> {
         windows.iter().zip(windows.iter().skip(1)).map(|(a, b)| (&a.to, &b.from))
     }
-    let [old, new] = [old, new].map(|status| status.map_or(&[][..], |status| &status.windows));
-    // The earlier windows may be gone altogether.
-    let before = old.last().zip(new.first()).map(|(a, b)| (&a.to, &b.from));
+    let Some((old, new)) = new.map(|new| (old.map_or(&[][..], |old| &old.windows), &new.windows))
+    else {
+        return Vec::new();
+    };
+    // The store may have lost the oldest times, or all of them. The agent's clock may be ahead.
+    let cutoff = second_of(cutoff_ms + LAG_MS_MAX);
+    let retained = old.iter().find(|one| one.to > cutoff).filter(|_| new.len() < WINDOWS_MAX);
+    let end = old.last().map(|last| &last.to);
+    let from = retained.map(|first| (&first.from).max(&cutoff)).or(end);
+    let before = from.zip(new.first().map(|first| &first.from).or(end));
     let all = before.into_iter().chain(gaps(new)).filter(|(from, to)| from < to);
     all.filter(|(from, to)| !gaps(old).any(|known| known.0 <= *from && *to <= known.1))
         .map(|(from, to)| {

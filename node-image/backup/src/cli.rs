@@ -136,9 +136,14 @@ fn list(location: &Location) -> Result {
     for directory in restore::clusters(location)? {
         let store: &dyn Store = &Bucket::new(location)?.within(&directory);
         println!("{directory}");
+        // The backups do not depend on the catalog.
+        let found = History::read(store);
+        let is_corrupt = |id| found.iter().any(|found| found.history.catalog.corrupt.contains(&id));
         for backup in store.manifests(store.backup_ids()?.iter().map(|(id, _)| id))? {
             let keys: BTreeSet<_> = backup.snapshots().flat_map(|one| &one.key).collect();
+            let has_failed = backup.snapshots().any(|one| is_corrupt(one.id.clone()));
             let notes = keys.into_iter().map(|key| format!("  key {key}"));
+            let notes = notes.chain(has_failed.then(|| "  corrupt".to_owned()));
             println!(
                 "  backup {}  {}  {} bytes{}",
                 backup.id,
@@ -147,7 +152,7 @@ fn list(location: &Location) -> Result {
                 notes.chain(backup.is_kept.then(|| "  kept".to_owned())).collect::<String>()
             );
         }
-        let found = History::read(store)?;
+        let found = found?;
         let catalog = found.history.catalog;
         for (from, to) in catalog.windows() {
             println!("  window {} to {}", date(from), date(to));

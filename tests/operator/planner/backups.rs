@@ -189,6 +189,10 @@ fn an_idle_archive_does_not_lag_and_a_missing_key_is_reported() {
 #[test]
 fn each_gap_in_the_archive_raises_one_event() {
     let mut world = archiving();
+    world.spec["backup"]["retention"] = json!("1h");
+    world.now_ms += 86_400_000;
+    run(&mut world, 8);
+    let now = world.now_ms / 1000;
     let mut gaps = |windows: &[(i64, i64)]| {
         state(&mut world).windows = windows.iter().map(|(a, b)| (a * 1000, b * 1000)).collect();
         run(&mut world, 2).1.iter().filter(|event| event.starts_with("ArchiveGap")).count()
@@ -199,6 +203,9 @@ fn each_gap_in_the_archive_raises_one_event() {
     assert_eq!(gaps(&[(30, 50), (60, 95)]), 1, "a withdrawn period");
     assert_eq!(gaps(&[(60, 99)]), 0, "retention");
     assert_eq!(gaps(&[(200, 201)]), 1, "a new beginning");
+    assert_eq!(gaps(&[(200, now)]) + gaps(&[(now - 3600, now)]), 0, "retention");
+    assert_eq!(gaps(&[(now - 600, now)]), 1, "the store has lost the oldest times");
+    assert_eq!(gaps(&[]), 1, "the store has lost everything");
 }
 
 #[test]

@@ -81,10 +81,10 @@ impl Backups<'_> {
         let clock = || agent.now().with_mandate_if(has_mandate);
         let run = Run { store, archive, requests: &requests, clock: &clock };
         let result = self.retention.run(&run, is_thorough);
+        // Once the backups are reported, the operator takes missing windows for lost ones.
+        let windows = archive.offer().windows;
+        lock(&agent.state).windows = windows;
         self.report();
-        if !self.is_continuous {
-            lock(&agent.state).windows = archive.offer().windows;
-        }
         agent.note("store", result);
     }
 

@@ -130,8 +130,12 @@ pub(super) fn state_at(
             offset = one.end();
         }
     }
-    let remedy =
-        format!("choose a targetTime up to {}, or after a later backup", date(last.time_ms));
+    let remedy = match history.catalog.plan(last.time_ms - last.time_ms.rem_euclid(1000)) {
+        Some(_) => {
+            format!("choose a targetTime up to {}, or after a later backup", date(last.time_ms))
+        }
+        None => "choose a targetTime after a later backup".to_owned(),
+    };
     let Some(stop) = stop else {
         let stream =
             chain.ranges().find(|(_, range)| range.contains(&offset)).unwrap_or_default().0;

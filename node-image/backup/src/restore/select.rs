@@ -164,7 +164,11 @@ pub(crate) fn select(
                 found.unreadable.map_or(Ok(()), Err)?;
             }
             // The time may be before the damage. If it is not, the error names the object.
-            found.history.catalog.chains.iter_mut().for_each(|chain| chain.unusable.clear());
+            let mut whole = found.history.catalog.clone();
+            whole.chains.iter_mut().for_each(|chain| chain.unusable.clear());
+            if whole.plan(at_ms).is_some() {
+                found.history.catalog = whole;
+            }
         }
         return Ok(Selection::Time(found.history, at_ms));
     }

@@ -107,3 +107,20 @@ fn an_emptied_store_is_noticed_at_the_next_upload() {
     stop_agent(&mut cluster);
     assert!(run("verify", store.path(), &[]).unwrap().contains("has 2 keys"));
 }
+
+#[test]
+fn the_list_marks_a_backup_whose_verification_has_failed() {
+    let store = tempfile::tempdir().unwrap();
+    let mut cluster = archiving(store.path(), "cache.default.1");
+    let mut complete = |verify: Option<String>| {
+        cluster.instructions.tasks = vec![Task { backup: "a.uid".to_owned(), verify }];
+        cluster.until("the task ends", |state| state.tasks.values().any(|one| one.is_finished));
+    };
+    complete(None);
+    let inside = |path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    for part in inside(store.path().join("cache.default.1/snapshots")).flat_map(inside) {
+        std::fs::write(part, "damaged").unwrap();
+    }
+    complete(Some("1".to_owned()));
+    eventually("it is marked", || run("list", store.path(), &[]).unwrap().contains("  corrupt"));
+}
