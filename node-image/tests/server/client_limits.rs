@@ -205,3 +205,28 @@ fn the_tracking_table_gets_no_more_than_clients_may_cost() {
     eventually("it has shrunk", || number("tracking_total_keys") < 1000);
     assert!(number("tracking_total_keys") > 100);
 }
+
+#[test]
+fn pipelines_whose_replies_exceed_the_limit_wait_until_they_are_read() {
+    let node = Node::start(&["--maxmemory-clients", "8mb"]);
+    let (mut admin, value) = (node.client(), "x".repeat(10_000));
+    admin.call(&["SET", "k", &value]);
+    let mut readers: Vec<Client> = (0..20).map(|_| node.client()).collect();
+    readers.iter_mut().for_each(|reader| reader.send_raw(&b"GET k\r\n".repeat(1500)));
+    for reader in &mut readers {
+        assert!((0..1500).all(|_| reader.try_receive().is_some()));
+    }
+    assert_eq!(info(&mut admin, "evicted_clients"), "0");
+}
+
+#[test]
+fn a_client_may_send_more_than_the_limit_before_it_reads() {
+    let node = Node::start(&["--maxmemory-clients", "24mb"]);
+    let (mut client, value) = (node.client(), "x".repeat(10_000));
+    client.call(&["SET", "k", &value]);
+    // These replies overfill the socket.
+    client.send_raw(&b"GET k\r\n".repeat(600));
+    let write = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10000\r\n{value}\r\n");
+    client.send_raw(write.repeat(4000).as_bytes());
+    assert!((0..4600).all(|_| client.try_receive().is_some()));
+}

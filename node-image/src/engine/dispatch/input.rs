@@ -12,9 +12,9 @@ use crate::engine::core::Core;
 /// The most requests of one client that run in a batch before other clients get their turn.
 const BATCH_MAX: usize = 1000;
 
-/// Reply bytes after which a client's batch ends, so that they can be sent first. A client without
-/// an output limit is also held back while more than this is pending.
+/// The bounds of [`reply_budget`].
 const BATCH_REPLY_BYTES_MAX: usize = 1024 * 1024;
+const BATCH_REPLY_BYTES_MIN: usize = 16 * 1024;
 
 /// Runs a batch of a client's requests and schedules the rest for later. A half-closed client is
 /// closed after its last reply. It is not kept open for a blocked command, or for a WAIT or WAITAOF
@@ -94,12 +94,12 @@ struct Batch<'a> {
 
 impl Batch<'_> {
     fn run(&mut self, core: &mut Core) -> bool {
-        let waiting = self.reply.len();
+        let bytes_max = self.reply.len() + reply_budget(core);
         for count in 0.. {
             if self.reply.is_over() {
                 return false;
             }
-            if count == BATCH_MAX || self.reply.len() > waiting + BATCH_REPLY_BYTES_MAX {
+            if count == BATCH_MAX || self.reply.len() > bytes_max {
                 return true;
             }
             if self.ahead.is_empty() && !self.read_ahead(core) {
@@ -243,25 +243,37 @@ fn limits_of(core: &Core, client: &Client) -> Limits {
     }
 }
 
-/// Holds back the requests of a client that does not read its replies. If an output limit is
-/// configured, that limit disconnects it instead. Replicas are exempt: their output is the
-/// replication stream, and their acknowledgements get no reply.
+/// Reply bytes after which a client's batch ends, so that they can be sent first. It shrinks as
+/// clients use up half of `maxmemory-clients`, so that many slow readers fit.
+fn reply_budget(core: &Core) -> usize {
+    core.memory.client_bytes_max.map_or(BATCH_REPLY_BYTES_MAX, |max| {
+        let free = (max / 2).saturating_sub(core.clients.claims);
+        (free / 8).clamp(BATCH_REPLY_BYTES_MIN, BATCH_REPLY_BYTES_MAX)
+    })
+}
+
+/// Whether a client's requests wait until it has read more replies. A client may send everything
+/// before it reads, so they run whenever they take more memory than those replies.
+fn must_read_first(core: &Core, client: &Client) -> bool {
+    // An output limit asks for a disconnection instead, and CLIENT NO-EVICT for a buffer.
+    let is_buffered = || {
+        core.config.output_limit("normal") != (0, 0, 0)
+            || client.no_evict && core.memory.client_bytes_max.is_some()
+    };
+    client.output.len() > reply_budget(core).max(client.query_bytes())
+        && client.kind == ClientKind::Normal
+        && (client.is_peer || !is_buffered())
+}
+
 fn holds_back(core: &mut Core, id: ClientId) -> bool {
-    let has_limit = core.config.int(Name::MaxmemoryClients) != 0
-        || core.config.output_limit("normal") != (0, 0, 0);
-    let Some(client) = core.clients.get_mut(id) else { return false };
-    let full = client.output.len() > BATCH_REPLY_BYTES_MAX;
-    client.held_back = full && (!has_limit || client.is_peer) && client.kind == ClientKind::Normal;
-    client.held_back
+    let holds = core.clients.get(id).is_some_and(|client| must_read_first(core, client));
+    core.clients.get_mut(id).into_iter().for_each(|client| client.held_back = holds);
+    holds
 }
 
 /// Resumes a held-back client once enough of its replies have been sent.
 pub(crate) fn let_go_on(core: &mut Core, id: ClientId) {
-    if let Some(client) = core.clients.get_mut(id)
-        && client.held_back
-        && client.output.len() <= BATCH_REPLY_BYTES_MAX
-    {
-        client.held_back = false;
+    if core.clients.get(id).is_some_and(|client| client.held_back) && !holds_back(core, id) {
         core.to_resume.push(id);
     }
 }

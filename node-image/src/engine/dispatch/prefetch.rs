@@ -35,7 +35,8 @@ fn place_of_key(name: &[u8]) -> usize {
     }
 }
 
-/// Drops consumed input once nothing follows it, or once it is large.
+/// Drops consumed input once nothing follows it, or once it is large beside the rest. Moving a
+/// long backlog after each batch would take quadratic time.
 pub(super) fn compact(input: &mut Vec<u8>, start: &mut usize) {
     const KEPT_BYTES_MAX: usize = 64 * 1024;
     // Keep the capacity, since a burst may repeat. Unused capacity is released soon
@@ -47,8 +48,22 @@ pub(super) fn compact(input: &mut Vec<u8>, start: &mut usize) {
         if input.capacity() > EMPTY_BYTES_MAX {
             *input = Vec::new();
         }
-    } else if *start > KEPT_BYTES_MAX {
+    } else if *start > KEPT_BYTES_MAX.max((input.len() - *start) / 4) {
         input.drain(..*start);
         *start = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_bytes_moved_for_a_backlog_are_in_proportion_to_it() {
+        let (mut input, mut start, mut moved) = (vec![0; 20_000_000], 0, 0);
+        while !input.is_empty() {
+            start += 20_000;
+            super::compact(&mut input, &mut start);
+            moved += if start == 0 { input.len() } else { 0 };
+        }
+        assert!(moved <= 4 * 20_000_000, "{moved}");
     }
 }
