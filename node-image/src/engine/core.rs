@@ -37,6 +37,7 @@ use crate::engine::dispatch::command_table::CommandTable;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::dispatch::write_lease;
 use crate::engine::durability::Durability;
+use crate::engine::durability::dependencies::note_effect;
 use crate::engine::keyspace::{memory, notify};
 use crate::engine::persistence::{self, boot};
 use crate::engine::replication::{self, local_writes};
@@ -330,12 +331,13 @@ impl Core {
         // What expired before this change must be gone on replicas before they run it.
         self.collect_expired();
         self.note_change();
+        let slot =
+            if self.durability.applies() { note_effect(self, args) } else { self.current_slot };
         if origin == Origin::Client {
             if self.effects_unread {
                 self.log.pass(request::encoded_len(args));
                 return;
             }
-            let slot = self.current_slot;
             self.unit.push(db, slot, args);
         }
     }

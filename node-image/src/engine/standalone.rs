@@ -150,12 +150,18 @@ pub(crate) fn refusal(core: &mut Core, id: ClientId, writes: bool) -> Option<Com
     if is_reader && writes {
         return Some(READ_PORT);
     }
-    if core.standalone.serves || is_reader && core.replication.held.copy().is_some() {
+    if !is_unavailable_to(core, id) {
         return None;
     }
     // The next connection may reach a node that can serve.
     core.close_after_reply(id);
     Some(UNAVAILABLE)
+}
+
+/// Whether this client's reads get LOADING for lack of a primary.
+pub(crate) fn is_unavailable_to(core: &Core, id: ClientId) -> bool {
+    let is_reader = || core.clients.get(id).is_some_and(|client| client.is_reader);
+    core.standalone.is_unavailable() && !(is_reader() && core.replication.held.copy().is_some())
 }
 
 /// Checks a change of `holdfast-mode` at run time.

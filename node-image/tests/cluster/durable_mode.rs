@@ -80,9 +80,13 @@ fn a_write_to_several_slots_holds_back_reads_of_each_in_standalone_mode() {
     let mut writer = primary.open();
     assert_eq!(writer.text("CLIENT DURABILITY OFF"), "OK");
     replica.signal("STOP");
-    assert_eq!(writer.text("MSET a 1 b 1"), "OK");
-    let reply = send(primary, "GET b").read();
-    assert!(reply.iter().all(|text| text.contains("NOREPLICAS")), "{reply:?}");
+    let writes = "MSET a 1 b 1\r\nEVAL return(redis.call([[set]],[[c]],1)) 0\r\nRENAME a d\r\n";
+    assert_eq!(writer.pipeline(writes.as_bytes(), 3), ["OK"; 3]);
+    for read in ["EXISTS old b", "GET a", "GET b", "GET c", "EXISTS d old"] {
+        assert_eq!([primary.ask("GET old"), primary.ask("EXISTS old other")], ["1"; 2]);
+        let reply = send(primary, read).read();
+        assert!(reply.iter().all(|text| text.contains("NOREPLICAS")), "{read}: {reply:?}");
+    }
 }
 
 #[test]

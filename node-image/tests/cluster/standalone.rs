@@ -140,6 +140,8 @@ fn without_a_primary_a_request_is_refused_and_the_rest_of_its_batch_does_not_run
     cluster.nodes[0].kill();
     eventually("the replica has noticed", || !cluster.nodes[1].state().link_up);
     let mut client = cluster.nodes[1].open();
+    assert_eq!(field(&client.text("INFO"), "loading"), "1");
+    assert_eq!(field(&connect(ports[1]).unwrap().text("INFO"), "loading"), "0");
     client.write(b"GET a\r\nPING\r\n").unwrap();
     assert!(client.read().unwrap().starts_with("-LOADING"));
     assert!(client.read().is_err());

@@ -14,7 +14,6 @@ use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_repl
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::core::Core;
-use crate::engine::durability::dependencies;
 use crate::engine::{acl, persistence, replication};
 use crate::messages::reply::CommandError;
 
@@ -165,9 +164,6 @@ fn run_again(core: &mut Core, id: ClientId) -> bool {
     let (db, command) = (blocked.db, blocked.command);
     core.current_slot =
         if core.is_cluster() { super::checks::first_slot(command, &args) } else { None };
-    if core.standalone.is_on() {
-        dependencies::note_broad_write(core);
-    }
     // Its permissions may have been revoked while it was blocked.
     if let Err(denied) = acl::check(core, id, command, &args, "toplevel") {
         let error = acl::refusal_for(core, id, denied, command, "NOPERM");

@@ -67,7 +67,8 @@ pub(crate) fn admit(
     if slot.is_none() && command.has_one_key() && !has_other_keys {
         *slot = command.first_key().and_then(|at| args.get(at)).map(|key| key_slot(key));
     }
-    let used = slot.filter(|_| !has_other_keys);
+    let used =
+        slot.or_else(|| dependencies::newest_slot(core, command, args)).filter(|_| !has_other_keys);
     let is_blocked = core.durability.is_blocked();
     let needs_commit = may_write || dependencies::last_write(core, used) > core.released_turn();
     // A key counts as expired only when its deletion is committed.

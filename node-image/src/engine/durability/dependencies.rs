@@ -2,19 +2,20 @@
 //!
 //! ```text
 //!   a batch that writes                    the current turn
-//!   a read of one slot                     the last turn that wrote to that slot
+//!   a read of named keys                   the last turn that wrote to one of their slots
 //!   a script, EXEC, SORT, SCAN, DBSIZE     the last turn that wrote anything
 //!   PING, INFO, errors, redirects          nothing
 //! ```
 //!
 //! Pushed messages and the replies of unblocked clients always wait for the current turn.
 
-use holdfast_wire::slot::{SLOTS, Slot};
+use holdfast_wire::slot::{SLOTS, Slot, key_slot};
 
 use crate::base::effect_log::EntryKind;
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
-use crate::engine::dispatch::write_lease;
+use crate::engine::dispatch::spec::Command;
+use crate::engine::dispatch::{keys, write_lease};
 
 /// The last writing turn of each slot, and what the running batch has used.
 #[derive(Debug, Default)]
@@ -35,7 +36,6 @@ struct Batch {
     began_at: u64,
     /// The turn that it waits for, if it has used the data.
     turn: Option<u64>,
-    is_broad: bool,
     /// Part of it ran before CLIENT DURABILITY OFF.
     began_durable: bool,
 }
@@ -60,10 +60,31 @@ pub(super) fn note_writes(core: &mut Core) -> bool {
     state.of_any == turn
 }
 
-/// A command may have written to other slots than the one that its log entry names.
-pub(crate) fn note_broad_write(core: &mut Core) {
+/// Notes every slot of an effect, because its log entry names only one. Returns the slot for that
+/// entry.
+pub(crate) fn note_effect<A: AsRef<[u8]>>(core: &mut Core, args: &[A]) -> Option<Slot> {
+    let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
     let (turn, state) = (core.current_turn(), &mut core.durability.dependencies);
-    (state.of_all, state.of_any) = (turn, turn);
+    let mut last = None;
+    let is_whole = core.commands.find_request(&args).is_some_and(|command| {
+        keys::visit(command, &args, |at, _| {
+            last = args.get(at).map(|key| key_slot(key));
+            let of_slot = last.and_then(|slot| state.by_slot.get_mut(usize::from(slot.0)));
+            *of_slot.unwrap_or(&mut state.of_all) = turn;
+        })
+    });
+    if !is_whole || last.is_none() {
+        state.of_all = turn;
+    }
+    state.of_any = turn;
+    core.current_slot.or(last.filter(|_| core.standalone.is_on()))
+}
+
+/// Of the slots of a request's keys, the one that was written last.
+pub(crate) fn newest_slot(core: &Core, command: &Command, args: &[&[u8]]) -> Option<Slot> {
+    let positions = keys::positions(command, args)?;
+    let slots = positions.into_iter().filter_map(|at| Some(key_slot(args.get(at)?)));
+    slots.max_by_key(|slot| last_write(core, Some(*slot)))
 }
 
 /// The last turn that wrote to a slot, or with `None` to any.
@@ -79,7 +100,7 @@ pub(crate) fn begin_batch(core: &mut Core, continues: bool) {
     note_writes(core);
     let turn = continues.then(|| core.current_turn());
     core.durability.dependencies.batch =
-        Batch { began_at: core.log.end(), turn, is_broad: false, began_durable: continues };
+        Batch { began_at: core.log.end(), turn, began_durable: continues };
 }
 
 /// The batch uses the keys of a slot, or with `None` any key.
@@ -87,7 +108,6 @@ pub(crate) fn begin_batch(core: &mut Core, continues: bool) {
 pub(crate) fn note_use(core: &mut Core, slot: Option<Slot>) {
     let (turn, batch) = (last_write(core, slot), &mut core.durability.dependencies.batch);
     batch.turn = batch.turn.max(Some(turn));
-    batch.is_broad |= slot.is_none();
 }
 
 /// True while the running batch, and not one that interrupts a script, is tracked here.
@@ -99,9 +119,6 @@ pub(crate) fn tracks(core: &Core, id: ClientId) -> bool {
 pub(crate) fn end_batch(core: &mut Core, id: ClientId) -> u64 {
     let batch = core.durability.dependencies.batch;
     let has_written = core.log.end() != batch.began_at || !core.unit.is_empty();
-    if has_written && batch.is_broad {
-        note_broad_write(core);
-    }
     // The process may have stalled since the turn began, and read the request after its lease.
     if batch.turn.is_some() && !write_lease::has_leave(core) {
         write_lease::speaks_of_writes(core, id);

@@ -24,6 +24,7 @@ use crate::disk::{ToDisk, mark_path, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::dispatch::context::Origin;
 use crate::engine::scripting::functions::Existing;
+use crate::engine::standalone::is_unavailable_to;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
 
@@ -431,11 +432,15 @@ fn announce(core: &mut Core, found: bool) {
 
 pub(super) fn append_info(core: &Core, out: &mut String) {
     let boot = &core.persistence.boot;
+    // Client libraries wait for `loading:0` before they send their first command.
+    let is_refused = core
+        .executing
+        .is_some_and(|id| core.config.yes(Name::HoldfastBootstrap) || is_unavailable_to(core, id));
     let _ = write!(
         out,
         "loading:{}\r\nasync_loading:{}\r\nrdb_last_load_keys_expired:{}\r\n\
          rdb_last_load_keys_loaded:{}\r\n",
-        u8::from(is_loading(core)),
+        u8::from(is_loading(core) || is_refused),
         u8::from(core.replication.serves_old_copy()),
         boot.expired,
         boot.keys,

@@ -319,7 +319,12 @@ const DURABILITY: Check = Check {
     passes: Some(|core, request| {
         if core.durability.applies() {
             let is_one_slot = request.command.has_one_key() || !core.standalone.is_on();
-            dependencies::note_use(core, request.slot.filter(|_| is_one_slot));
+            let slot = if is_one_slot {
+                request.slot
+            } else {
+                dependencies::newest_slot(core, request.command, request.args)
+            };
+            dependencies::note_use(core, slot);
         }
         true
     }),
