@@ -21,7 +21,7 @@ pub(crate) struct Credentials {
     pub(crate) user: Vec<u8>,
     /// The password; without one no AUTH is sent.
     pub(crate) password: Option<Vec<u8>>,
-    /// The peer password, tried if the first is refused.
+    /// A password of the default user, tried if the first is refused.
     pub(crate) second: Option<Vec<u8>>,
 }
 

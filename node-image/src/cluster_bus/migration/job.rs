@@ -319,9 +319,10 @@ fn is_gone(job: &Job, road: &Channels, since: &mut Option<Instant>) -> bool {
 pub(crate) fn credentials(shared: &Shared) -> Credentials {
     let config = shared.config.load();
     let (user, password) = (config.text(Name::Masteruser), config.text(Name::Masterauth));
-    Credentials {
-        user: user.as_bytes().to_vec(),
-        password: (!password.is_empty()).then(|| password.as_bytes().to_vec()),
-        second: peer_password(&config, unix_ms() as i64).map(String::into_bytes),
-    }
+    let own = (!password.is_empty()).then(|| password.as_bytes().to_vec());
+    let peer = peer_password(&config, unix_ms() as i64).map(String::into_bytes);
+    // Only the peer password exempts a connection from the limits for clients.
+    let (password, second) =
+        if user.is_empty() && peer.is_some() { (peer, own) } else { (own, peer) };
+    Credentials { user: user.as_bytes().to_vec(), password, second }
 }

@@ -28,7 +28,9 @@ pub(super) struct HandshakeStep {
 pub(super) enum StepKind {
     Ping,
     Auth,
-    /// The second try, with the peers' password.
+    /// The login with the peer password. Where it is refused, `masterauth` follows.
+    PeerLogin,
+    /// The peer password after `masterauth` was refused.
     PeerAuth,
     /// An error reply is ignored, since the primary may not support the request.
     Optional,
@@ -41,6 +43,11 @@ pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
     let mut say = |kind, words: &[&str]| {
         all.push_back(HandshakeStep { request: encode(words), kind });
     };
+    // A primary at `maxclients` admits only a connection that begins with this login.
+    let is_peer = core.is_cluster() && config.text(Name::Masteruser).is_empty();
+    if let Some(password) = peer_password(config, core.now_ms).filter(|_| is_peer) {
+        say(StepKind::PeerLogin, &["AUTH", &password]);
+    }
     say(StepKind::Ping, &["PING"]);
     let (user, password) = (config.text(Name::Masteruser), config.text(Name::Masterauth));
     match (user, password) {
@@ -103,6 +110,9 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
     let kind = left.pop_front().map(|greeting| greeting.kind);
     let text = line.escape_ascii();
     match kind {
+        Some(StepKind::PeerLogin) if line.starts_with(b"+") => {
+            left.retain(|step| step.kind != StepKind::Auth);
+        }
         Some(StepKind::Ping) => {
             // Accept MISCONF: a primary that cannot save needs a replica all the more.
             let fine =
