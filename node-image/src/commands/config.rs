@@ -174,7 +174,7 @@ pub(super) fn is_loopback(client: &clients::Client) -> bool {
     if client.is_local() {
         return true;
     }
-    let address: Option<std::net::SocketAddr> = client.address.parse().ok();
+    let address = client.hop.map(|hop| hop.source).or_else(|| client.address.parse().ok());
     address.is_some_and(|address| address.ip().is_loopback())
 }
 

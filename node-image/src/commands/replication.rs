@@ -10,6 +10,7 @@ use crate::engine::persistence::snapshot::Parts;
 use crate::engine::replication::features::REDIS_8_CAPABILITY;
 use crate::engine::replication::feed::{self, Stage};
 use crate::engine::replication::{self, PrimaryAddress, ack, become_primary, failover, follow};
+use crate::engine::standalone::{relayed, reports};
 
 const SERVER: Command = Command { group: Group::Server, ..Command::BLANK };
 const SYNC: Flags =
@@ -160,10 +161,14 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
             if let Some(offset) = offset(value) {
                 feed::on_ack(ctx.core, ctx.client, offset, synced);
             }
-            // An acknowledgement is the one request that is never answered.
+            // A reply would become part of the stream.
             return Ok(Outcome::Done);
         }
-        note(ctx, &name, value)?;
+        if name != reports::OPTION.as_bytes() {
+            note(ctx, &name, value)?;
+        } else if relayed::on_report(ctx.core, ctx.client, value) {
+            return Ok(Outcome::Done);
+        }
     }
     ctx.reply.simple("OK");
     Ok(Outcome::Done)

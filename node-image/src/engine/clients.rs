@@ -27,6 +27,7 @@ use holdfast_wire::resp::request::Parser;
 use crate::engine::acl::{self, User};
 use crate::engine::dispatch::context::Block;
 use crate::engine::dispatch::spec::{Command, Flags};
+use crate::engine::standalone::relayed::Hop;
 use crate::net::transport::Socket;
 use memory::Watching;
 use output::Output;
@@ -136,6 +137,8 @@ pub struct Client {
     pub is_external: bool,
     /// It connected to `read-port` or `tls-read-port`.
     pub(crate) is_reader: bool,
+    /// A replica relays it.
+    pub(crate) hop: Option<Hop>,
     /// CLIENT SETNAME.
     pub name: Vec<u8>,
     /// CLIENT SETINFO LIB-NAME.
@@ -259,6 +262,7 @@ impl Client {
             local_address: String::new(),
             is_external: false,
             is_reader: false,
+            hop: None,
             name: Vec::new(),
             lib_name: Vec::new(),
             lib_version: Vec::new(),

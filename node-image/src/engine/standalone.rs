@@ -14,6 +14,9 @@
 //!
 //! Slots never move in this mode: an effect carries only its first key's slot.
 
+pub(crate) mod relayed;
+pub(crate) mod reports;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -55,6 +58,8 @@ pub(crate) struct Standalone {
     /// Started with the first relayed connection.
     relay: Option<Relay>,
     pub(crate) held: Vec<Incoming>,
+    pub(crate) reports: reports::Reports,
+    relayed: relayed::Relayed,
 }
 
 impl Standalone {
@@ -77,9 +82,10 @@ impl Standalone {
         2 * self.relayed() + self.held.len()
     }
 
-    pub(crate) fn relay(&mut self, client: TcpStream, primary: TcpStream) -> std::io::Result<()> {
+    pub(crate) fn relay(&mut self, client: Incoming, primary: TcpStream) -> std::io::Result<()> {
+        let name = self.reports.add(primary.local_addr()?, client.address);
         let relay = self.relay.take().map_or_else(Relay::start, Ok)?;
-        self.relay.insert(relay).open(client, primary);
+        self.relay.insert(relay).open(client.socket, primary, name);
         Ok(())
     }
 
@@ -226,6 +232,7 @@ pub(crate) fn on_routing(core: &mut Core) {
         && primary != Some(former)
     {
         relay.drain(if has_failed(&former) { Duration::ZERO } else { DRAIN_TIMEOUT });
+        core.standalone.reports.on_drain();
     }
     if std::mem::replace(&mut core.standalone.serves, serves) && !serves {
         dismiss(core, |client| !client.is_reader);

@@ -30,7 +30,7 @@ const WAKER: Token = Token(usize::MAX);
 
 enum Request {
     /// The client's socket, and a socket that is connecting to the primary.
-    Open([TcpStream; 2]),
+    Open([TcpStream; 2], Arc<str>),
     /// Drains all connections so far, for at most this long.
     Drain(Duration),
     /// The same, and then the thread ends.
@@ -62,9 +62,10 @@ impl Relay {
         self.open.load(Relaxed)
     }
 
-    pub(crate) fn open(&self, client: TcpStream, primary: TcpStream) {
+    /// Keeps `name` alive for as long as the connection.
+    pub(crate) fn open(&self, client: TcpStream, primary: TcpStream, name: Arc<str>) {
         self.open.fetch_add(1, Relaxed);
-        self.send(Request::Open([client, primary]));
+        self.send(Request::Open([client, primary], name));
     }
 
     /// Ends all connections so far, each once the primary has closed it or after `timeout`.
@@ -159,6 +160,7 @@ struct Pair {
     /// The primary has been sent the end of the requests.
     is_shut: bool,
     deadline: Option<Instant>,
+    _name: Arc<str>,
 }
 
 impl Pair {
@@ -210,7 +212,7 @@ impl Relaying {
             for request in mailbox.try_iter() {
                 finishes |= matches!(request, Request::Finish);
                 match request {
-                    Request::Open(sockets) => self.add(sockets),
+                    Request::Open(sockets, name) => self.add(sockets, name),
                     Request::Drain(timeout) => deadline = self.drain(timeout, &mut due),
                     Request::Finish => deadline = self.drain(DRAIN_TIMEOUT, &mut due),
                 }
@@ -227,7 +229,7 @@ impl Relaying {
         }
     }
 
-    fn add(&mut self, mut sockets: [TcpStream; 2]) {
+    fn add(&mut self, mut sockets: [TcpStream; 2], name: Arc<str>) {
         self.next_id += 1;
         let interest = Interest::READABLE | Interest::WRITABLE;
         for (side, socket) in sockets.iter_mut().enumerate() {
@@ -239,7 +241,8 @@ impl Relaying {
             }
         }
         let flows = <[Flow; 2]>::default();
-        self.pairs.insert(self.next_id, Pair { sockets, flows, is_shut: false, deadline: None });
+        let pair = Pair { sockets, flows, is_shut: false, deadline: None, _name: name };
+        self.pairs.insert(self.next_id, pair);
     }
 
     /// Returns true if the connection needs another turn without a new event.
@@ -286,7 +289,7 @@ mod tests {
             (outer, TcpStream::from_std(inner))
         };
         let ((client, near), (primary, far)) = (ends(), ends());
-        relay.open(near, far);
+        relay.open(near, far, "".into());
         [client, primary]
     }
 

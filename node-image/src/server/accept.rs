@@ -14,7 +14,7 @@ use crate::config::{Config, Name};
 use crate::engine::clients::listeners::watch;
 use crate::engine::clients::{ClientKind, peers};
 use crate::engine::core::Core;
-use crate::engine::standalone::{Destination, Incoming, destination};
+use crate::engine::standalone::{Destination, Incoming, destination, relayed, reports};
 use crate::net::listen::read_port;
 use crate::net::tokens::CLIENT_TOKENS;
 use crate::net::transport::Socket;
@@ -94,11 +94,12 @@ pub(super) fn accept_some(core: &mut Core) -> bool {
     more | accept_local(core)
 }
 
-/// Routes the connections that were held for lack of a primary again.
+/// Routes the connections that were held for lack of a primary again, and reports the relayed ones.
 pub(super) fn route_held(core: &mut Core) {
     for incoming in std::mem::take(&mut core.standalone.held) {
         route(core, incoming);
     }
+    reports::send_if_due(core);
 }
 
 /// Serves a TCP connection here, or in standalone mode relays or holds it.
@@ -114,7 +115,7 @@ fn route(core: &mut Core, incoming: Incoming) {
         Destination::Primary(primary) => {
             let relayed = TcpStream::connect(primary).and_then(|primary| {
                 set_options(&core.config, &primary);
-                core.standalone.relay(incoming.socket, primary)
+                core.standalone.relay(incoming, primary)
             });
             if let Err(error) = relayed {
                 tracing::warn!("failed to relay a client to the primary at {primary}: {error}");
@@ -261,6 +262,9 @@ fn welcome(core: &mut Core, socket: Socket, from: &From, local: String) {
         client.user = std::sync::Arc::clone(core.acl.default_user());
         client.authenticated = open;
         client.is_surplus = is_surplus;
+    }
+    if let From::Network { address, is_reader: false, .. } = from {
+        relayed::on_accepted(core, id, *address);
     }
 }
 

@@ -46,6 +46,7 @@ impl EventLoop {
             cut_silent_clients(core);
             clients::peers::reject_silent(core);
             standalone::dismiss_stranded(core);
+            standalone::relayed::close_orphans(core);
             publish_report(core);
             self.to_accept = true;
         }

@@ -11,6 +11,7 @@ use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
 use crate::engine::dispatch::{self, write_lease};
 use crate::engine::persistence::held_output;
+use crate::engine::standalone::relayed;
 use crate::engine::{migration, replication};
 use crate::net::io_threads::BUFFER_BYTES;
 use crate::net::transport::Socket;
@@ -196,6 +197,9 @@ fn take_what_came(
     // Read one extra byte to detect that the limit is exceeded.
     let drained = read_all(client, scratch, ends, bytes_max.saturating_add(1));
     let (read, secured) = (client.read_bytes - before, client.is_secured());
+    if let Some(hop) = client.hop.filter(|_| read > 0) {
+        relayed::on_input(core, hop);
+    }
     core.shared.stats.net_input_bytes.add(read);
     core.shared.stats.reads.add(1);
     if secured {

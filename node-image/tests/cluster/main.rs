@@ -26,6 +26,7 @@ mod open_slots;
 mod passwords;
 mod pubsub;
 mod random_input;
+mod relayed;
 mod restart;
 mod rolling_restart;
 mod scan;

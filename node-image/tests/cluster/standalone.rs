@@ -13,7 +13,7 @@ fn set(node: &Server, directive: &str) -> String {
 }
 
 /// A primary and a replica, and a read port of each. Only these reach the node itself.
-fn shard(options: &[&str]) -> (Cluster, [u16; 2]) {
+pub(crate) fn shard(options: &[&str]) -> (Cluster, [u16; 2]) {
     let ports = [free_port(), free_port()];
     let start = |root: &std::path::Path| {
         let node = |port: u16| {

@@ -51,6 +51,8 @@ pub struct BlockedClients {
     deadlines: BTreeSet<(i64, ClientId)>,
     /// Clients in XREADGROUP CLAIM, for which the passing of time can make an entry available.
     pub(crate) claimers: BTreeSet<ClientId>,
+    /// Clients that wait only for their deadline, while their relay is in doubt.
+    pub(crate) suspended: BTreeSet<ClientId>,
     /// The source of sequence numbers for arrivals and queues.
     counter: u64,
 }
@@ -83,6 +85,13 @@ impl BlockedClients {
         });
     }
 
+    /// Takes a client out of its queues, until it is added again.
+    pub(crate) fn suspend(&mut self, id: ClientId, Blocked { db, block, .. }: &Blocked) {
+        self.remove(id, *db, &block.keys, block.deadline_ms);
+        self.add(id, *db, &[], block.deadline_ms);
+        self.suspended.insert(id);
+    }
+
     fn insert(
         &mut self,
         id: ClientId,
@@ -112,6 +121,7 @@ impl BlockedClients {
     /// The client no longer waits for the keys with which it was added.
     pub fn remove(&mut self, id: ClientId, db: usize, keys: &[Vec<u8>], deadline_ms: Option<i64>) {
         self.claimers.remove(&id);
+        self.suspended.remove(&id);
         for (position, key) in self.positions.remove(&id).into_iter().flatten().zip(keys) {
             self.waiters.remove(&position);
             if let Entry::Occupied(mut queue) = self.queues.entry((db, key.clone())) {

@@ -8,6 +8,7 @@ use super::{Ran, checks, close_reply, open_reply, prefetch, run_request};
 use crate::config::Name;
 use crate::engine::clients::{Client, ClientId, ClientKind};
 use crate::engine::core::Core;
+use crate::engine::standalone::relayed;
 
 /// The most requests of one client that run in a batch before other clients get their turn.
 const BATCH_MAX: usize = 1000;
@@ -50,8 +51,14 @@ fn run_input(core: &mut Core, id: ClientId) -> bool {
     if holds_back(core, id) {
         return false;
     }
+    let is_in_doubt = core.clients.get(id).is_some_and(|one| relayed::is_in_doubt(core, one));
     let now_ms = core.now_ms;
     let Some(client) = core.clients.get_mut(id) else { return false };
+    if is_in_doubt && !client.half_closed {
+        client.paused = true;
+        core.paused.push(id);
+        return false;
+    }
     client.active_ms = now_ms;
     let (input, parser) = client.take_input();
     let start = client.input_start;

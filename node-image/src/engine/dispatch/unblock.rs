@@ -14,6 +14,7 @@ use super::{Call, backpressure, close_reply, open_reply, run, write_timeout_repl
 use crate::engine::clients::ClientId;
 use crate::engine::clients::blocked::demand::Demand;
 use crate::engine::core::Core;
+use crate::engine::standalone::relayed;
 use crate::engine::{acl, persistence, replication};
 use crate::messages::reply::CommandError;
 
@@ -39,10 +40,10 @@ pub fn serve_touched(core: &mut Core) {
     }
 }
 
-/// Retries the clients in XREADGROUP CLAIM, because pending entries may have become idle. No
-/// admitted write precedes this one, so whatever stops writes must stop it too.
+/// Retries the clients in XREADGROUP CLAIM, because pending entries may have become idle, and the
+/// suspended ones. No admitted write precedes this one, so whatever stops writes must stop it too.
 pub(crate) fn retry_claimers(core: &mut Core) {
-    if core.blocked.claimers.is_empty()
+    if core.blocked.claimers.is_empty() && core.blocked.suspended.is_empty()
         || core.pauses.writes_paused(core.now_ms)
         || core.replication.is_replica()
         || core.durability.is_blocked()
@@ -50,21 +51,27 @@ pub(crate) fn retry_claimers(core: &mut Core) {
     {
         return;
     }
-    for id in core.blocked.claimers.clone() {
-        let Some(blocked) = core.clients.get(id).and_then(|client| client.blocked.as_ref()) else {
+    for id in &core.blocked.claimers | &core.blocked.suspended {
+        let client = core.clients.get(id).filter(|client| !relayed::is_in_doubt(core, client));
+        let Some(blocked) = client.and_then(|client| client.blocked.as_ref()) else {
             continue;
         };
         let (db, command, keys, args) =
             (blocked.db, blocked.command, blocked.block.keys.clone(), blocked.args.clone());
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         if !backpressure::must_wait(core, id, command, &args) {
+            if core.blocked.suspended.remove(&id)
+                && let Some(blocked) = core.clients.get(id).and_then(|one| one.blocked.as_ref())
+            {
+                core.blocked.add_command(id, blocked);
+            }
             keys.iter().for_each(|key| core.blocked.touched(db, key));
         }
     }
     serve_touched(core);
 }
 
-/// Offers a key to the first client of a lane. True when the client waits no longer.
+/// Offers a key to the first client of a lane. True when the client has left the lane.
 fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u8>)) -> bool {
     // An expired key counts as absent, and is left for a command or the expiry cycle to delete.
     let is_live =
@@ -80,9 +87,14 @@ fn serve(core: &mut Core, id: ClientId, lane: &Demand, (db, key): &(usize, Vec<u
     if !is_worth_running {
         return false;
     }
-    if core.clients.get(id).is_some_and(|client| client.close_now) {
-        // An element that it popped would be lost with its connection.
+    let Some(client) = core.clients.get(id) else { return false };
+    // An element that it popped would be lost with its connection.
+    if client.close_now {
         forget(core, id);
+        return true;
+    }
+    if let Some(blocked) = client.blocked.as_ref().filter(|_| relayed::is_in_doubt(core, client)) {
+        core.blocked.suspend(id, blocked);
         return true;
     }
     if is_absent && let Some(error) = redirection_of_migrated(core, id, key) {

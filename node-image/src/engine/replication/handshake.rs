@@ -14,6 +14,7 @@ use crate::config::Name;
 use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
 use crate::engine::durability;
+use crate::engine::standalone::reports;
 
 /// Maximum length of a handshake reply.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -32,6 +33,8 @@ pub(super) enum StepKind {
     PeerLogin,
     /// The peer password after `masterauth` was refused.
     PeerAuth,
+    /// The reply says whether the primary takes reports of relayed connections.
+    Relay,
     /// An error reply is ignored, since the primary may not support the request.
     Optional,
 }
@@ -73,6 +76,7 @@ pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
     if core.is_cluster() {
         let id = core.routing.my_id.to_string();
         say(StepKind::Optional, &["REPLCONF", "holdfast-node-id", &id]);
+        say(StepKind::Relay, &["REPLCONF", reports::OPTION, ""]);
     }
     all
 }
@@ -113,6 +117,7 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
         Some(StepKind::PeerLogin) if line.starts_with(b"+") => {
             left.retain(|step| step.kind != StepKind::Auth);
         }
+        Some(StepKind::Relay) => core.standalone.reports.on_handshake(line.starts_with(b"+")),
         Some(StepKind::Ping) => {
             // Accept MISCONF: a primary that cannot save needs a replica all the more.
             let fine =
@@ -136,6 +141,14 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
         None => ask(core),
     }
     Ok(())
+}
+
+/// Sends a request that has no reply, unless the link is down or in its handshake.
+pub(crate) fn send_after_psync(core: &mut Core, args: &[&str]) {
+    let stage = core.replication.following.as_ref().map(|link| &link.stage);
+    if matches!(stage, Some(Stage::Asking | Stage::Receiving { .. } | Stage::Streaming)) {
+        send(core, encode(args));
+    }
 }
 
 /// Ends the delay before the next attempt.
