@@ -7,9 +7,11 @@ mod directive;
 pub mod foreign;
 #[deny(clippy::indexing_slicing)]
 pub mod kinds;
+mod owned;
 pub mod table;
 
 pub use kinds::Kind;
+pub use owned::why_owned;
 pub use table::{Directive, Name, TABLE};
 
 /// Starts a line whose directive is skipped by nodes that do not know it. For nodes of 0.1.0, the
