@@ -57,6 +57,8 @@ pub struct Config {
     pub path: Option<PathBuf>,
     /// The secret from which the peer password is derived (`engine/acl/mounted.rs`).
     pub peer_secret: Option<String>,
+    /// The directives that the file or the command line has set.
+    pub(crate) named: Vec<Name>,
     /// What to log at startup about the lines that were read.
     pub(crate) notices: notices::Notices,
 }
@@ -71,6 +73,7 @@ impl Default for Config {
             renamed: Renamed::default(),
             path: None,
             peer_secret: None,
+            named: Vec::new(),
             notices: notices::Notices::default(),
         };
         config.read_output_limits();

@@ -28,6 +28,7 @@ use crate::config::{Config, Name, allocator, cpu_affinity, logging, open_files};
 use crate::disk::load::LoadError;
 use crate::engine::acl::{self, mounted};
 use crate::engine::clients::unix_socket::{listen_unix, serve_unix};
+use crate::engine::config_reload::overrides;
 use crate::engine::core::{Core, Parts};
 use crate::engine::persistence::boot::BootError;
 use crate::engine::{oom_score, persistence};
@@ -215,6 +216,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     };
     let mut core = Core::with_commands(parts, table::get());
     acl::load_at_start(&mut core)?;
+    overrides::load_at_start(&mut core);
     mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;

@@ -7,6 +7,7 @@ use super::{Command, CommandError, Ctx, Flags, Group, Outcome};
 use crate::config::notices::{Notices, Resolved};
 use crate::config::table::TABLE;
 use crate::config::{Config, Directive, Name, When, as_text, file};
+use crate::engine::config_reload::overrides;
 use crate::engine::core::Core;
 use crate::engine::reconfigure::{failed, put_in_force, set_one};
 use crate::engine::{acl, clients};
@@ -138,8 +139,15 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
             })?;
         }
         set.map_err(|why| failed(&name, &why))?;
+        if config.differs(&ctx.core.config, directive.id)
+            && !ctx.core.clients.get(ctx.client).is_some_and(|client| client.is_peer)
+            && let Some(why) = overrides::refusal(ctx.core, directive, &config.shown(directive))
+        {
+            return Err(failed(&name, &why));
+        }
     }
     put_in_force(ctx.core, config, &seen)?;
+    overrides::record(ctx.core, &seen);
     notices.log();
     ctx.reply.ok();
     Ok(Outcome::Done)

@@ -5,6 +5,7 @@ use holdfast_wire::log_mark;
 
 use super::parse::is_word;
 use super::{Categories, Command, CommandError, Ctx, Flags, Group, Origin, Outcome};
+use crate::engine::config_reload::overrides;
 use crate::engine::migration::announcements;
 use crate::engine::persistence::snapshot::Parts;
 use crate::engine::replication::features::REDIS_8_CAPABILITY;
@@ -144,6 +145,8 @@ fn replconf(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> 
                 announcements::hear_promises(ctx.core, value);
             } else if *name == log_mark::NAME.as_bytes() {
                 ctx.core.replication.marks.receive(value);
+            } else if *name == overrides::OPTION.as_bytes() {
+                overrides::receive(ctx.core, value);
             }
         }
         return Ok(Outcome::Done);

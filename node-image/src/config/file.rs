@@ -205,6 +205,7 @@ impl Reader<'_> {
         if directive.id == Name::Save && !std::mem::replace(&mut self.save_seen, true) {
             self.config.set(directive, &[""])?;
         }
+        self.config.named.push(directive.id);
         self.config.set(directive, values)
     }
 

@@ -2,7 +2,9 @@
 //!
 //! Kubernetes updates a mounted file in place, and `acl/mounted.rs` watches it. Directives that can
 //! change at run time take the file's new value. A value set with CONFIG SET remains until the file
-//! changes that directive. A change that fails is retried when the file changes again.
+//! sets that directive. A change that fails is retried when the file changes again.
+
+pub(crate) mod overrides;
 
 use std::sync::Arc;
 
@@ -23,12 +25,14 @@ pub struct ConfigReload {
     waiting: Option<(String, Box<Config>)>,
     /// When to try it.
     due_ms: i64,
+    overrides: overrides::Overrides,
 }
 
 impl ConfigReload {
     /// Starts from the configuration that the node started with.
     pub fn new(at_start: &Config) -> Self {
-        ConfigReload { last: at_start.clone(), waiting: None, due_ms: 0 }
+        let overrides = overrides::Overrides::default();
+        ConfigReload { last: at_start.clone(), waiting: None, due_ms: 0, overrides }
     }
 }
 
@@ -42,12 +46,20 @@ pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
     let mut last = core.followed.last.clone();
     // The changes that begin and end a transition are part of it.
     let is_in_transition = fresh.yes(Name::TlsTransition) || last.yes(Name::TlsTransition);
+    // A new line takes effect even if it has the default value.
+    let is_new = |id| {
+        fresh.named.contains(&id) && !last.named.contains(&id) && fresh.differs(&core.config, id)
+    };
     // Passwords have files of their own.
     let differs = |row: &&Directive| match row.id {
         Name::TlsPort | Name::TlsCluster | Name::TlsReplication => {
             is_in_transition && fresh.differs(&core.config, row.id)
         }
-        _ => row.when == When::Live && !row.is_secret() && fresh.differs(&last, row.id),
+        _ => {
+            row.when == When::Live
+                && !row.is_secret()
+                && (fresh.differs(&last, row.id) || is_new(row.id))
+        }
     };
     let rows: Vec<&Directive> = TABLE.iter().filter(differs).collect();
     let news: Vec<(Name, String)> = rows.iter().map(|row| (row.id, fresh.shown(row))).collect();
@@ -56,6 +68,7 @@ pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
     if news.is_empty() || set_as_one(core, &news).is_ok() {
         last = *fresh;
     } else {
+        last.named.clone_from(&fresh.named);
         for (row, one) in rows.iter().zip(&news) {
             match set_as_one(core, std::slice::from_ref(one)) {
                 Ok(()) => drop(last.replace(row, &one.1)),
@@ -72,6 +85,7 @@ pub fn on_change(core: &mut Core, revision: String, fresh: Box<Config>) {
         tracing::warn!("Failed to reload the configuration file: {fault}.");
     }
     core.followed.last = last;
+    overrides::on_file_change(core);
     core.shared.config_file.store(Arc::new(FileReport { revision, fault }));
 }
 

@@ -23,6 +23,7 @@ mod migration_failover;
 mod mixed_clusters;
 mod nodes;
 mod open_slots;
+mod overrides;
 mod passwords;
 mod pubsub;
 mod random_input;

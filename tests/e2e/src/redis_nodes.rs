@@ -92,3 +92,13 @@ pub fn keys_on_primaries(world: &World, cluster: &str, password: &str) -> BTreeM
     }
     found
 }
+
+/// The command that logs in as a node of the cluster, which may set what the operator owns.
+pub fn peer_login(world: &World, cluster: &str) -> String {
+    let template = r#"go-template={{index .data "control-password" | base64decode}}"#;
+    let secret = world.kubectl(&["get", "secret", &format!("{cluster}-internal"), "-o", template]);
+    let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, secret.as_bytes());
+    let period = format!("peer {}", jiff::Timestamp::now().as_second() / 120);
+    let tag = ring::hmac::sign(&key, period.as_bytes());
+    tag.as_ref().iter().fold("AUTH ".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+}

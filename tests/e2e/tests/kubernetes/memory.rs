@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_e2e::World;
-use holdfast_e2e::redis_nodes::{connect, primary};
+use holdfast_e2e::redis_nodes::{connect, peer_login, primary};
 use holdfast_e2e::world::PATIENCE;
 use redis::{Connection, RedisResult};
 use serde_json::json;
@@ -122,6 +122,7 @@ fn a_limit_range_implies_maxmemory_and_an_oom_kill_is_remembered() {
     let (_, max): (String, u64) = writer.ask("CONFIG GET maxmemory");
     assert_eq!(max, 48 << 20, "it is in force when the cluster is Ready");
 
+    writer.ask::<()>(&peer_login(&world, "cache"));
     writer.ask::<()>("CONFIG SET maxmemory 0");
     writer.fill();
     world.wait_for_condition("cache", "DataLost", "True KeysLost");

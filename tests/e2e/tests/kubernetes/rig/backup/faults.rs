@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use holdfast_e2e::World;
+use holdfast_e2e::redis_nodes::peer_login;
 use holdfast_e2e::s3::{Fault, S3, location};
 use holdfast_e2e::secrets::{Authority, secret};
 use holdfast_e2e::world::{PATIENCE, manifest};
@@ -165,7 +166,12 @@ fn data_that_no_longer_fits_keeps_the_cluster_closed() {
     let s3 = S3::start(&world);
     load_and_pause(&world, &s3);
     let mut node = primaries(&world, "copy").remove(0);
-    assert_eq!(node.text("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru"), "OK");
+    let (mut peer, shrink) = (
+        primaries(&world, "copy").remove(0),
+        "CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru",
+    );
+    assert!(node.text(shrink).contains("set spec.maxMemory instead"));
+    assert_eq!([peer.text(&peer_login(&world, "copy")), peer.text(shrink)], ["OK"; 2]);
     world.edit("copy", json!({"paused": false}));
     world.wait_for_condition("copy", "Bootstrapped", "False TargetTooSmall");
     assert!(node.text("GET a").starts_with("-LOADING"));
