@@ -19,4 +19,5 @@ mod maintenance;
 mod namespaced;
 mod operator_crash;
 mod outages;
+mod relayed_workers;
 mod sync;
