@@ -118,8 +118,8 @@ impl Census {
     }
 }
 
-/// Whether the server may have started from a snapshot since `old` was the primary. A failover loses
-/// only the last moments. An append-only file proves nothing: it may come from a backup too.
+/// Whether the server may have started from a snapshot since `old` was the primary. A failover
+/// loses only the last moments. An append-only file proves nothing: it may come from a backup too.
 fn may_be_rewound(old: &SourceShard, info: &Info) -> bool {
     // A snapshot has the old replication ID too. The uptime may be rounded up.
     let is_promoted = info.text("master_replid2") == old.history
