@@ -1,7 +1,7 @@
 //! What XREADGROUP does with one stream: delivers entries to a consumer, or lists its history.
 //!
 //! A delivery is replicated as XCLAIM (`propagate.rs`) and as the group's new position. Reading the
-//! history changes only delivery times and counts, which are not replicated.
+//! history changes delivery times and counts, which retry limits rely on, so it is replicated too.
 
 use holdfast_store::stream::{Group, Log, Stream, StreamId};
 use holdfast_wire::resp::ReplyBuf;
@@ -52,13 +52,14 @@ impl Delivery<'_> {
             groups.change(self.group, |group| {
                 changes.is_new_consumer = group.see(self.consumer, self.now_ms);
                 if let After::Id(id) = after {
-                    return write_history(
+                    changes.claimed = write_history(
                         log,
                         group,
                         self.consumer,
                         (id, self.now_ms, self.count),
                         reply,
                     );
+                    return;
                 }
                 self.claim_idle(log, group, &mut changes, reply);
                 self.take_new(log, group, &mut changes, reply);
@@ -145,20 +146,21 @@ impl Delivery<'_> {
         if let Some(position) = changes.position {
             ctx.effect_position(key, group, position);
         }
-        if changes.is_new_consumer || changes.written > 0 {
+        if changes.is_new_consumer || changes.written > 0 || !changes.claimed.is_empty() {
             ctx.touched_inside(key);
         }
     }
 }
 
-/// Writes the consumer's pending entries after an ID.
+/// Writes the consumer's pending entries after an ID, and returns those that were delivered again.
 fn write_history(
     log: &Log,
     group: &mut Group,
     consumer: &[u8],
     (after, now_ms, count): (StreamId, i64, usize),
     reply: &mut ReplyBuf,
-) {
+) -> Claims {
+    let mut delivered = Claims::default();
     let start = after.next().unwrap_or(StreamId::MAX);
     let mut ids = Vec::new();
     if let Some(owner) = group.consumer(consumer) {
@@ -172,6 +174,9 @@ fn write_history(
             Some(entry) => {
                 write_entry(reply, &entry);
                 group.deliver_again(id, now_ms);
+                if let Some(pending) = group.pending().get(id) {
+                    delivered.push(id, consumer, now_ms, pending.deliveries);
+                }
             }
             None => {
                 reply.array(2);
@@ -180,4 +185,5 @@ fn write_history(
             }
         }
     }
+    delivered
 }
