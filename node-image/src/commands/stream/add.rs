@@ -16,6 +16,9 @@ use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
 use crate::engine::replication::features::Feature;
 
+const LIMIT_WITHOUT_TILDE: CommandError =
+    CommandError::new("ERR syntax error, LIMIT cannot be used without the special ~ option");
+
 /// How a stream is trimmed.
 #[derive(Debug, Clone, Copy)]
 struct Trimming {
@@ -152,6 +155,8 @@ impl<'a> Options<'a> {
                 _ if !is_xadd => Err(CommandError::new(
                     "ERR syntax error, XTRIM must be called with a trimming strategy",
                 )),
+                // The logs of older nodes may have this request.
+                Some(0) if ctx.origin == Origin::Client => Err(LIMIT_WITHOUT_TILDE),
                 _ => Ok(()),
             };
         };
@@ -161,9 +166,7 @@ impl<'a> Options<'a> {
         }
         if !trim.approximate {
             return match limit {
-                Some(_) => Err(CommandError::new(
-                    "ERR syntax error, LIMIT cannot be used without the special ~ option",
-                )),
+                Some(_) => Err(LIMIT_WITHOUT_TILDE),
                 None => Ok(()),
             };
         }

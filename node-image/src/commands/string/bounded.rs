@@ -92,7 +92,7 @@ impl<'a> Options<'a> {
     /// The same, with the precision of INCRBYFLOAT.
     fn add_float(&self, ctx: &mut Ctx<'_>, key: &[u8]) -> Result<Option<Vec<u8>>, CommandError> {
         let [increment, lower, upper] =
-            self.numbers([1.0, f64::NEG_INFINITY, f64::INFINITY], float::to_f64, "a valid float")?;
+            self.numbers([1.0, f64::MIN, f64::MAX], float::to_f64, "a valid float")?;
         if increment.is_infinite() {
             return Err(CommandError::new("ERR BYFLOAT increment cannot be Infinity"));
         }
