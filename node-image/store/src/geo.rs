@@ -121,14 +121,14 @@ impl Point {
 
     /// The centroid of points on the sphere: the direction of the sum of their unit vectors.
     pub fn between(points: &[Self]) -> Self {
-        let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
+        let (mut x, mut y, mut z) = (0.0_f64, 0.0_f64, 0.0_f64);
         for point in points {
             let (longitude, latitude) = (radians(point.longitude), radians(point.latitude));
             x += latitude.cos() * longitude.cos();
             y += latitude.cos() * longitude.sin();
             z += latitude.sin();
         }
-        Self { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2(x.hypot(y))) }
+        Self { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2((x * x + y * y).sqrt())) }
     }
 
     /// Metres to another point.
@@ -156,29 +156,42 @@ fn is_between(corners: &[Point], point: Point) -> bool {
         if let Some(from) = from.replace(to)
             && (from.latitude > point.latitude) != (to.latitude > point.latitude)
         {
-            let share = (point.latitude - from.latitude) / (to.latitude - from.latitude);
-            let border = from.longitude + share * (to.longitude - from.longitude);
+            // The order of operations decides the side of a point on an edge, and is Valkey's.
+            let (east, north) = (from.longitude - to.longitude, from.latitude - to.latitude);
+            let border = to.longitude + east * (point.latitude - to.latitude) / north;
             is_inside ^= point.longitude < border;
         }
     }
     is_inside
 }
 
-/// The centre of a polygon's bounding box, and half its width and height in metres.
-fn frame(corners: &[Point]) -> (Point, f64, f64) {
+/// The west, south, east and north bounds of a polygon.
+fn frame(corners: &[Point]) -> [f64; 4] {
     let ends = |of: fn(&Point) -> f64| {
         let ends = (f64::MAX, f64::MIN);
         corners.iter().map(of).fold(ends, |(low, high), at| (low.min(at), high.max(at)))
     };
     let (west, east) = ends(|corner| corner.longitude);
     let (south, north) = ends(|corner| corner.latitude);
-    // A degree of longitude is longest where the rectangle is nearest to the equator.
-    let widest = 0.0_f64.max(south).min(north);
-    let width = EARTH_RADIUS * radians(east - west) * radians(widest).cos();
-    let height = EARTH_RADIUS * radians(north - south);
-    let middle =
-        Point { longitude: f64::midpoint(west, east), latitude: f64::midpoint(south, north) };
-    (middle, width / 2.0, height / 2.0)
+    [west, south, east, north]
+}
+
+fn corners_of([west, south, east, north]: [f64; 4]) -> [Point; 4] {
+    [(west, south), (west, north), (east, south), (east, north)]
+        .map(|(longitude, latitude)| Point { longitude, latitude })
+}
+
+/// Appends all scores that the disjoint ranges leave out.
+fn add_gaps(ranges: &mut Vec<(f64, f64)>) {
+    let mut sorted = ranges.clone();
+    sorted.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let (mut from, end) = (0.0, (1_u64 << (2 * STEPS_MAX)) as f64);
+    for (low, high) in sorted.into_iter().chain([(end, end)]) {
+        if from < low.min(end) {
+            ranges.push((from, low.min(end)));
+        }
+        from = high;
+    }
 }
 
 /// The west, south, east and north bounds of the area within these distances of a point.
@@ -219,14 +232,20 @@ impl Shape {
         }
     }
 
-    /// The search centre and the extents from it in metres: east-west, north-south and radius.
-    fn reach(&self, middle: Point) -> (Point, f64, f64, f64) {
-        let (middle, width, height) = match *self {
-            Self::Circle(radius) => return (middle, radius, radius, radius),
-            Self::Rectangle(width, height) => (middle, width / 2.0, height / 2.0),
-            Self::Polygon(ref corners) => frame(corners),
-        };
-        (middle, width, height, width.hypot(height))
+    /// The bounds of the shape, and how far it extends from the centre in metres.
+    fn reach(&self, middle: Point) -> ([f64; 4], f64) {
+        match *self {
+            Self::Circle(radius) => (bounds(middle, radius, radius), radius),
+            Self::Rectangle(width, height) => {
+                let (east, north) = (width / 2.0, height / 2.0);
+                (bounds(middle, east, north), east.hypot(north))
+            }
+            Self::Polygon(ref corners) => {
+                let bounds = frame(corners);
+                let distances = corners_of(bounds).map(|corner| middle.distance(corner));
+                (bounds, distances.into_iter().fold(0.0, f64::max))
+            }
+        }
     }
 
     /// The half-open score ranges that cover the shape: the centre cell first, then the
@@ -234,8 +253,7 @@ impl Shape {
     pub fn score_ranges(&self, middle: Point) -> Vec<(f64, f64)> {
         const AROUND: [(i32, i32); 9] =
             [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
-        let (middle, width, height, radius) = self.reach(middle);
-        let bounds = bounds(middle, width, height);
+        let (bounds, radius) = self.reach(middle);
         let mut steps = steps_for(radius, middle.latitude);
         let mut centre = Cell::of(middle, steps);
         if steps > 1 && !centre.neighbours_reach(bounds) {
@@ -258,6 +276,14 @@ impl Shape {
             if needed(dx, dy) && !ranges.contains(&range) {
                 ranges.push(range);
             }
+        }
+        // The centroid of a polygon that is wider than a hemisphere may lie opposite to it.
+        let is_far = |corner| {
+            let cell = Cell::of(corner, steps);
+            cell.x.abs_diff(centre.x) > 1 || cell.y.abs_diff(centre.y) > 1
+        };
+        if matches!(self, Self::Polygon(_)) && corners_of(bounds).into_iter().any(is_far) {
+            add_gaps(&mut ranges);
         }
         ranges
     }
@@ -384,6 +410,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_polygon_wider_than_a_hemisphere_has_each_point_in_one_range() {
+        for east in [100.0, 160.0, 179.0, 180.0] {
+            let corners = corners_of([-east, -2.0, east, 2.0]);
+            let ranges = Shape::Polygon(corners.to_vec()).score_ranges(Point::between(&corners));
+            for score in (-99..99).map(|longitude| point(longitude.into(), 1.0).score()) {
+                assert_eq!(
+                    ranges.iter().filter(|(low, high)| (*low..*high).contains(&score)).count(),
+                    1
+                );
+            }
+        }
+    }
+
     proptest! {
         #[test]
         fn whatever_is_between_corners_is_in_one_of_its_ranges(
@@ -405,7 +445,7 @@ mod tests {
             let kept = Point::from_score(other.score());
             let shape = Shape::Polygon(corners.clone());
             if shape.distance_inside(kept, kept).is_some() {
-                let found = shape.score_ranges(kept).iter().any(|(low, high)| {
+                let found = shape.score_ranges(Point::between(&corners)).iter().any(|(low, high)| {
                     (*low..*high).contains(&kept.score())
                 });
                 prop_assert!(found, "{shape:?} {kept:?}");
