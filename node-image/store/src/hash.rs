@@ -1,11 +1,12 @@
 //! The hash type.
 //!
 //! A small hash is a block of alternating fields and values in insertion order, searched linearly.
-//! It becomes a table, permanently, when it has too many fields, a field that is too long, or a
-//! field with a deadline. OBJECT ENCODING reports `listpack` and `hashtable`.
+//! With its first deadline it becomes a block that has room for deadlines. It becomes a table,
+//! permanently, when it has too many fields or a field that is too long. OBJECT ENCODING reports
+//! `listpack` for the first form and, as Valkey 9 does, `hashtable` for the other two.
 //!
-//! An expired field remains until the active expiry cycle removes it. [`HashView`] shows the hash
-//! at a given time, without such fields. HLEN still counts them, as in Valkey 9.
+//! An expired field remains until the store removes it. [`HashView`] shows the hash at a given
+//! time, without such fields. HLEN still counts them, as in Redis and Valkey.
 
 use crate::{
     heap,
@@ -18,9 +19,11 @@ use crate::{
 };
 
 mod field;
+mod timed_block;
 mod view;
 
 use field::Field;
+use timed_block::TimedBlock;
 pub use view::HashView;
 
 fn expiry_of(field: &Field) -> Option<i64> {
@@ -39,6 +42,7 @@ struct Large {
 #[derive(Clone, Debug)]
 enum Form {
     Small(Packed),
+    Timed(Box<TimedBlock>),
     Large(Box<Large>),
 }
 
@@ -84,6 +88,7 @@ impl Hash {
     pub fn len(&self) -> usize {
         match &self.form {
             Form::Small(packed) => packed.count() / 2,
+            Form::Timed(block) => block.len(),
             Form::Large(large) => large.fields.len(),
         }
     }
@@ -97,11 +102,11 @@ impl Hash {
     pub fn encoding(&self) -> Encoding {
         match self.form {
             Form::Small(_) => Encoding::Listpack,
-            Form::Large(_) => Encoding::Hashtable,
+            Form::Timed(_) | Form::Large(_) => Encoding::Hashtable,
         }
     }
 
-    /// Whether the hash is a single block, which is searched linearly.
+    /// Whether the hash is a single block without room for deadlines.
     pub(crate) fn is_small(&self) -> bool {
         matches!(self.form, Form::Small(_))
     }
@@ -110,7 +115,7 @@ impl Hash {
     pub(crate) fn to_listpack(&self) -> Option<Vec<u8>> {
         match &self.form {
             Form::Small(packed) => Some(packed.to_listpack()),
-            Form::Large(_) => None,
+            Form::Timed(_) | Form::Large(_) => None,
         }
     }
 
@@ -118,11 +123,12 @@ impl Hash {
     pub(crate) fn block(&self) -> Option<&[u8]> {
         match &self.form {
             Form::Small(packed) => Some(packed.as_bytes()),
+            Form::Timed(block) => Some(block.packed().as_bytes()),
             Form::Large(_) => None,
         }
     }
 
-    /// The inverse of [`Hash::block`].
+    /// The inverse of [`Hash::block`], where [`Hash::is_small`] holds.
     pub(crate) fn from_block(block: &[u8]) -> Self {
         Self { form: Form::Small(Packed::from_block(block)) }
     }
@@ -131,6 +137,7 @@ impl Hash {
     pub fn heap_bytes(&self) -> usize {
         let fields = match &self.form {
             Form::Small(packed) => packed.heap_bytes(),
+            Form::Timed(block) => heap::boxed::<TimedBlock>() + block.packed().heap_bytes(),
             Form::Large(large) => heap::boxed::<Large>() + large.fields.heap_bytes(),
         };
         fields + heap::boxed::<Self>()
@@ -148,7 +155,17 @@ impl Hash {
                 let place = packed.behind(packed.find(name, 2)?, 1)?;
                 packed.word(place).map(PackedElement::text)
             }
+            Form::Timed(block) => block.find(name).map(|(_, value, _)| value),
             Form::Large(large) => large.find(name).map(Field::value),
+        }
+    }
+
+    /// The value of a field with its expiry, in one search.
+    fn get_timed(&self, name: &[u8]) -> Option<(Text<'_>, Option<i64>)> {
+        match &self.form {
+            Form::Small(_) => self.get(name).map(|value| (value, None)),
+            Form::Timed(block) => block.find(name).map(|(_, value, at_ms)| (value, at_ms)),
+            Form::Large(large) => large.find(name).map(|field| (field.value(), expiry_of(field))),
         }
     }
 
@@ -156,6 +173,7 @@ impl Hash {
     pub fn expiring(&self) -> usize {
         match &self.form {
             Form::Small(_) => 0,
+            Form::Timed(block) => block.expiring(),
             Form::Large(large) => large.fields.timed(),
         }
     }
@@ -164,6 +182,7 @@ impl Hash {
     pub fn earliest_ms(&self) -> i64 {
         match &self.form {
             Form::Small(_) => NEVER,
+            Form::Timed(block) => block.earliest_ms(),
             Form::Large(large) => large.fields.earliest_ms(),
         }
     }
@@ -172,10 +191,7 @@ impl Hash {
     /// without an expiry.
     #[allow(clippy::option_option)] // HTTL distinguishes both kinds of `None`.
     pub fn expiry_ms(&self, name: &[u8]) -> Option<Option<i64>> {
-        match &self.form {
-            Form::Small(_) => self.get(name).map(|_| None),
-            Form::Large(large) => large.find(name).map(expiry_of),
-        }
+        self.get_timed(name).map(|(_, expiry_ms)| expiry_ms)
     }
 
     /// Whether a field has expired.
@@ -184,13 +200,19 @@ impl Hash {
             && self.expiry_ms(name).flatten().is_some_and(|expiry_ms| now_ms > expiry_ms)
     }
 
-    /// Sets or clears the expiry of a field; false when there is no such field. Setting an expiry
-    /// converts the hash to a table.
+    /// Sets or clears the expiry of a field; false when there is no such field.
     pub fn set_expiry(&mut self, name: &[u8], expiry_ms: Option<i64>, limits: &Limits) -> bool {
         if expiry_ms.is_none() && self.expiring() == 0 {
             return self.get(name).is_some();
         }
-        self.make_large(limits);
+        if self.len() > limits.hash_max_listpack_entries {
+            self.make_large(limits);
+        } else if self.is_small() {
+            self.form = Form::Timed(Box::new(TimedBlock::of(self.iter())));
+        }
+        if let Form::Timed(block) = &mut self.form {
+            return block.set_expiry(name, expiry_ms);
+        }
         let Form::Large(large) = &mut self.form else { return false };
         let Large { fields, seed } = &mut **large;
         let hash = seed.hash(name);
@@ -208,8 +230,12 @@ impl Hash {
     /// about `wanted`.
     pub fn take_due(&mut self, now_ms: i64, wanted: usize) -> Vec<Box<[u8]>> {
         let mut due: Vec<Box<[u8]>> = Vec::new();
-        if let Form::Large(large) = &mut self.form {
-            large.fields.due(now_ms, wanted, |field| due.push(field.name().into()));
+        match &mut self.form {
+            Form::Small(_) => {}
+            Form::Timed(block) => due = block.due(now_ms, wanted),
+            Form::Large(large) => {
+                large.fields.due(now_ms, wanted, |field| due.push(field.name().into()));
+            }
         }
         for name in &due {
             self.remove(name);
@@ -232,6 +258,7 @@ impl Hash {
         let fits = |packed: &Packed| packed.has_room(name.len() + value.len());
         if longest > limits.hash_max_listpack_value
             || matches!(&self.form, Form::Small(packed) if !fits(packed))
+            || matches!(&self.form, Form::Timed(block) if !fits(block.packed()))
         {
             self.make_large(limits);
         }
@@ -245,6 +272,7 @@ impl Hash {
                 }
                 found.is_none()
             }
+            Form::Timed(block) => block.put(name, value, keep),
             Form::Large(large) => {
                 let Large { fields, seed } = &mut **large;
                 let hash = seed.hash(name);
@@ -277,12 +305,14 @@ impl Hash {
     }
 
     fn make_large(&mut self, limits: &Limits) {
-        let Form::Small(packed) = &self.form else { return };
+        if matches!(self.form, Form::Large(_)) {
+            return;
+        }
         let seed = limits.seed;
         let mut fields = Table::default();
-        for (name, value, _) in pairs(packed).map(shown) {
+        for (name, value, expiry_ms) in self.iter_timed() {
             let hash = seed.hash(&name);
-            fields.insert(hash, Field::new(hash, &name, value, NEVER), &seed);
+            fields.insert(hash, Field::new(hash, &name, value, expiry_ms.unwrap_or(NEVER)), &seed);
         }
         self.form = Form::Large(Box::new(Large { fields, seed }));
     }
@@ -294,6 +324,7 @@ impl Hash {
                 let place = packed.find(name, 2);
                 place.inspect(|place| packed.remove(*place, 2)).is_some()
             }
+            Form::Timed(block) => block.remove(name),
             Form::Large(large) => {
                 let Large { fields, seed } = &mut **large;
                 fields.remove(seed.hash(name), name).is_some()
@@ -309,12 +340,16 @@ impl Hash {
 
     /// Like `iter`, with each field's expiry.
     pub fn iter_timed(&self) -> impl Iterator<Item = Timed<'_>> {
-        let (small, large) = match &self.form {
-            Form::Small(packed) => (Some(pairs(packed)), None),
-            Form::Large(large) => (None, Some(&large.fields)),
+        let (mut small, mut timed, mut large) = match &self.form {
+            Form::Small(packed) => (Some(pairs(packed)), None, None),
+            Form::Timed(block) => (None, Some(block.iter()), None),
+            Form::Large(large) => (None, None, Some(large.fields.iter())),
         };
-        let large = large.into_iter().flat_map(Table::iter);
-        small.into_iter().flatten().map(shown).chain(large.map(shown_field))
+        std::iter::from_fn(move || match (&mut small, &mut large) {
+            (Some(small), _) => small.next().map(shown),
+            (_, Some(large)) => large.next().map(shown_field),
+            _ => timed.as_mut()?.next(),
+        })
     }
 
     /// Visits the fields at the cursor with their expiry, including expired ones, and returns the
@@ -322,8 +357,8 @@ impl Hash {
     /// throughout the scan is visited at least once.
     pub fn scan(&self, cursor: u64, mut show: impl FnMut(Timed<'_>)) -> u64 {
         match &self.form {
-            Form::Small(packed) => {
-                pairs(packed).map(shown).for_each(show);
+            Form::Small(_) | Form::Timed(_) => {
+                self.iter_timed().for_each(show);
                 0
             }
             Form::Large(large) => {
@@ -336,6 +371,7 @@ impl Hash {
     pub(crate) fn crumble(&mut self) -> usize {
         match &mut self.form {
             Form::Small(packed) => std::mem::take(packed).count() / 2,
+            Form::Timed(_) => std::mem::take(self).len(),
             Form::Large(large) => loop {
                 // A segment may be empty, which must not look like the end.
                 match large.fields.crumble() {
@@ -355,6 +391,7 @@ impl Hash {
                 let place = random() as usize % (packed.count() / 2).max(1);
                 pairs(packed).nth(place).map(shown)
             }
+            Form::Timed(block) => block.nth(random() as usize % block.len().max(1)),
             Form::Large(large) => large.fields.random(random).map(shown_field),
         }
     }

@@ -26,7 +26,7 @@ impl<'a> Inline<'a> {
     pub(super) fn of(value: &'a Value) -> Option<Self> {
         let (kind, block) = match value {
             Value::List(_) => (LIST, value.block()?),
-            Value::Hash(_) => (HASH, value.block()?),
+            Value::Hash(hash) => (HASH, hash.block().filter(|_| hash.is_small())?),
             Value::SortedSet(_) => (SORTED_SET, value.block()?),
             Value::Set(set) => match set.as_intset() {
                 Some(numbers) => (INTSET, numbers.as_bytes()),

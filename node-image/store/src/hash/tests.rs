@@ -74,6 +74,32 @@ fn a_large_value_is_shared_with_who_asks_and_keeps_its_expiry() {
 
 proptest! {
     #[test]
+    fn a_block_keeps_deadlines_as_a_table_does(
+        changes in prop::collection::vec((0..6, 0_u8..12, -2_i64..300), 0..100),
+        entries in prop_oneof![Just(6_usize), Just(100)],
+    ) {
+        let mut both = [entries, 0].map(|entries| (Hash::new(), limits(entries)));
+        for (change, name, number) in changes {
+            // Names look like values and like missing deadlines.
+            let name = "1".repeat(name.into()).into_bytes();
+            let value = number.to_string().into_bytes();
+            let at_ms = match number { -2 => i64::MIN, 299 => NEVER, _ => number };
+            let [one, other] = both.each_mut().map(|(hash, limits)| match change {
+                0 => hash.set(&name, &value, limits),
+                1 => hash.set_keeping_expiry(&name, &value, limits),
+                2 => hash.set_expiry(&name, Some(at_ms), limits),
+                3 => hash.set_expiry(&name, None, limits),
+                4 => hash.remove(&name),
+                _ => hash.take_due(at_ms, 100).is_empty() && hash.earliest_ms() >= at_ms,
+            });
+            let [(block, _), (table, _)] = &both;
+            prop_assert_eq!((one, block, block.expiring()), (other, table, table.expiring()));
+            prop_assert_eq!(table, block);
+            prop_assert_eq!(block.view(at_ms).present(), table.view(at_ms).iter().count());
+        }
+    }
+
+    #[test]
     fn behaves_like_a_plain_map(
         changes in prop::collection::vec((any::<bool>(), 0_u8..40, 0_u16..280), 0..200),
         entries in prop_oneof![Just(0_usize), Just(10), Just(100)],

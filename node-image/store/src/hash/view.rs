@@ -1,12 +1,15 @@
 //! A view of a hash at a given time, which hides expired fields.
 //!
-//! HLEN is the exception, as in Valkey: it counts expired fields that have not been removed yet.
+//! HLEN is the exception, as in Redis: it counts expired fields that have not been removed yet.
 
 use super::{Hash, Timed};
 use crate::string::Text;
 
-/// Random draws to try before falling back to iterating over the unexpired fields.
-const DRAWS_MAX: usize = 64;
+/// The fewest random draws to try before iterating over the unexpired fields.
+const DRAWS_MIN: usize = 64;
+
+/// A draw costs less than iterating over this many fields.
+const FIELDS_PER_DRAW: usize = 32;
 
 /// See the module documentation.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +40,7 @@ impl<'a> HashView<'a> {
 
     /// Whether fields are found by linear search.
     pub fn is_small(self) -> bool {
-        self.hash.is_small()
+        self.hash.block().is_some()
     }
 
     /// The number of unexpired fields.
@@ -52,7 +55,8 @@ impl<'a> HashView<'a> {
 
     /// The value of a field.
     pub fn get(self, name: &[u8]) -> Option<Text<'a>> {
-        if self.hash.is_expired(name, self.now_ms) { None } else { self.hash.get(name) }
+        let (value, expiry_ms) = self.hash.get_timed(name)?;
+        self.is_here(expiry_ms).then_some(value)
     }
 
     /// When a field expires: `None` without the field, `Some(None)` without an expiry.
@@ -78,14 +82,19 @@ impl<'a> HashView<'a> {
 
     /// A uniformly random field with its value. `random` must return a new number on each call.
     pub fn random(self, mut random: impl FnMut() -> u64) -> Option<(Text<'a>, Text<'a>)> {
-        for _ in 0..DRAWS_MAX {
-            let (name, value, expiry_ms) = self.hash.random(&mut random)?;
-            if self.is_here(expiry_ms) {
-                return Some((name, value));
-            }
-        }
-        let present = self.present();
-        let place = random() % present.max(1) as u64;
-        self.iter().nth(place as usize)
+        self.draw(1, &mut random)
+            .or_else(|| self.iter().nth(random() as usize % self.present().max(1)))
+    }
+
+    /// Like [`HashView::random`], for one of `wanted` fields. Gives up if so many fields have
+    /// expired that iterating is cheaper.
+    pub fn draw(
+        self,
+        wanted: usize,
+        mut random: impl FnMut() -> u64,
+    ) -> Option<(Text<'a>, Text<'a>)> {
+        let tries = DRAWS_MIN.max(self.len() / FIELDS_PER_DRAW / wanted.max(1));
+        let mut drawn = (0..tries).map_while(|_| self.hash.random(&mut random));
+        drawn.find(|(.., at_ms)| self.is_here(*at_ms)).map(|(name, value, _)| (name, value))
     }
 }
