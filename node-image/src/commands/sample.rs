@@ -1,6 +1,7 @@
 //! Random sampling of elements, shared by several data types.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
 
 use holdfast_store::random::Random;
 
@@ -9,7 +10,10 @@ use super::parse::integer;
 
 /// With at least this many times more elements than requested, distinct ones are drawn until there
 /// are enough. Otherwise they are picked in one pass over all elements.
-const SPARSE: usize = 3;
+const SPARSE: usize = 8;
+
+/// Elements that are picked in one pass are shuffled within a window of this size.
+const WINDOW: usize = 1024;
 
 /// More repetitions than this are refused: they would only fill the reply's buffer.
 const REPEATS_MAX: i64 = 1 << 26;
@@ -26,38 +30,66 @@ pub(super) fn wished(arg: &[u8]) -> Result<(usize, bool), CommandError> {
     }
 }
 
-/// Picks at most `wanted` distinct elements out of `len`. Every subset is equally likely.
-pub(super) fn distinct<T: Ord + Clone>(
+/// Whether [`distinct`] starts with random draws.
+pub(super) fn is_sparse(len: usize, wanted: usize) -> bool {
+    wanted <= len / SPARSE
+}
+
+/// Emits at most `wanted` distinct elements out of `len`, and returns how many. Every subset is
+/// equally likely. They are not collected, which would take several times the reply's memory.
+///
+/// Where [`is_sparse`] holds, `len` may be too high and `draw` may give up.
+pub(super) fn distinct<T, I: Iterator<Item = T>>(
+    (len, wanted): (usize, usize),
+    random: &mut Random,
+    all: impl Fn() -> I,
+    mut draw: impl FnMut(&mut Random) -> Option<T>,
+    name: impl Fn(&T) -> &[u8],
+    mut emit: impl FnMut(T),
+) -> usize {
+    if !is_sparse(len, wanted) {
+        return in_one_pass(len, wanted, random, all(), emit);
+    }
+    // Two names with one 64-bit hash are merely never picked together.
+    let (hasher, mut seen) = (RandomState::new(), HashSet::with_capacity(wanted));
+    let mut repeats = 0;
+    while seen.len() < wanted {
+        let Some(element) = draw(random).filter(|_| repeats <= wanted + SPARSE) else {
+            let rest = || all().filter(|element| !seen.contains(&hasher.hash_one(name(element))));
+            return seen.len()
+                + in_one_pass(rest().count(), wanted - seen.len(), random, rest(), emit);
+        };
+        if seen.insert(hasher.hash_one(name(&element))) {
+            emit(element);
+        } else {
+            repeats += 1;
+        }
+    }
+    wanted
+}
+
+fn in_one_pass<T>(
     len: usize,
     wanted: usize,
     random: &mut Random,
     all: impl Iterator<Item = T>,
-    mut draw: impl FnMut(&mut Random) -> Option<T>,
-) -> Vec<T> {
+    mut emit: impl FnMut(T),
+) -> usize {
     if wanted >= len {
-        return all.collect();
+        all.for_each(emit);
+        return len;
     }
-    if wanted * SPARSE > len {
-        let mut chosen = Vec::with_capacity(wanted);
-        for (left, element) in (1..=len).rev().zip(all) {
-            if (random.below(left as u64) as usize) < wanted - chosen.len() {
-                // Each goes to a random position, so that the order is random too.
-                let (last, other) = (chosen.len(), random.below(chosen.len() as u64 + 1) as usize);
-                chosen.push(element);
-                chosen.swap(last, other);
-            }
+    let (mut window, mut missing) = (Vec::with_capacity(wanted.min(WINDOW)), wanted);
+    for (left, element) in (1..=len).rev().zip(all) {
+        if (random.below(left as u64) as usize) < missing {
+            missing -= 1;
+            window.push(element);
         }
-        return chosen;
-    }
-    let mut seen = BTreeSet::new();
-    let mut chosen = Vec::with_capacity(wanted);
-    while chosen.len() < wanted {
-        let Some(element) = draw(random) else { break };
-        if seen.insert(element.clone()) {
-            chosen.push(element);
+        while window.len() == WINDOW || left == 1 && !window.is_empty() {
+            emit(window.swap_remove(random.below(window.len() as u64) as usize));
         }
     }
-    chosen
+    wanted
 }
 
 #[cfg(test)]
@@ -67,11 +99,17 @@ mod tests {
     #[test]
     fn different_elements_are_chosen_however_many_there_are() {
         let mut random = Random::new(3);
-        for (len, wanted) in [(0, 5), (5, 5), (5, 9), (100, 5), (100, 60), (1, 0)] {
-            let draw = |random: &mut Random| Some(random.below(len as u64) as usize);
-            let chosen = distinct(len, wanted, &mut random, 0..len, draw);
-            let different: BTreeSet<usize> = chosen.iter().copied().collect();
-            assert_eq!((chosen.len(), different.len()), (wanted.min(len), wanted.min(len)));
+        let exact = [(0, 5), (5, 5), (5, 9), (100, 5), (100, 60), (1, 0), (5000, 3000)];
+        let overstated = [(900, 0, 5), (900, 3, 5), (900, 101, 100)];
+        for (stated, len, wanted) in
+            exact.map(|(len, wanted)| (len, len, wanted)).into_iter().chain(overstated)
+        {
+            let all = || (0..len).map(usize::to_le_bytes);
+            let draw = |random: &mut Random| all().nth(random.below(len.max(1) as u64) as usize);
+            let mut chosen = HashSet::new();
+            let emit = |element| assert!(chosen.insert(element));
+            let count = distinct((stated, wanted), &mut random, all, draw, |name| name, emit);
+            assert_eq!([count, chosen.len()], [wanted.min(len); 2]);
         }
     }
 

@@ -182,3 +182,36 @@ fn loading_a_library_does_not_depend_on_the_number_of_libraries() {
     });
     assert!(growth < 35, "ten times the libraries cost {growth} times as much");
 }
+
+#[test]
+fn random_fields_cost_the_same_while_some_fields_have_expired() {
+    let node = Node::start(&["--enable-debug-command", "yes"]);
+    let mut client = node.client();
+    client.ask("DEBUG SET-ACTIVE-EXPIRE 0");
+    call_with(&mut client, "HSET h", "f# v", 50_000);
+    let sample = |client: &mut Client| {
+        for request in ["HRANDFIELD h 5", "HRANDFIELD h -5"].repeat(100) {
+            assert_eq!(client.ask(request).matches('f').count(), 5);
+        }
+    };
+    let before = cpu_ns(&mut client, sample);
+    client.ask("HPEXPIRE h 1 FIELDS 1 f1");
+    client.ask("DEBUG SLEEP 0.005");
+    let ratio = cpu_ns(&mut client, sample) / before;
+    assert!(ratio < 6, "one expired field makes it cost {ratio} times as much");
+
+    call_with(&mut client, "HPEXPIRE h 1 FIELDS 49999", "f#", 49_999);
+    client.ask("DEBUG SLEEP 0.005");
+    assert_eq!(client.ask("HRANDFIELD h 5 WITHVALUES"), "[f50000 v]");
+    assert_eq!(client.ask("HRANDFIELD h -20000").matches("f50000").count(), 20_000);
+}
+
+#[test]
+fn a_small_hash_with_a_field_ttl_stays_compact() {
+    let node = Node::start(&[]);
+    let mut client = node.client();
+    call_with(&mut client, "HSET h", "field# value#", 10);
+    client.ask("HEXPIRE h 9999 FIELDS 1 field1");
+    let bytes: usize = client.ask("MEMORY USAGE h").parse().unwrap();
+    assert!(bytes < 350, "{bytes} bytes");
+}

@@ -208,7 +208,7 @@ fn a_field_whose_time_is_over_never_changes_what_replicas_make_of_an_effect() {
         ("HINCRBY h a 5", "HSET h a 5"),
         ("HSETNX h a 7", "HSET h a 7"),
         ("HSETEX h KEEPTTL FIELDS 1 a 9", "HSET h a 9"),
-        ("HDEL h a b", "HDEL h b"),
+        ("HDEL h a b", "MULTI; HDEL h b; HDEL h a; EXEC"),
         ("HEXPIRE h 100 FIELDS 2 a b", "HPEXPIREAT h "),
         ("HPERSIST h FIELDS 1 a", ""),
     ] {

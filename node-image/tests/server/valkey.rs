@@ -158,3 +158,59 @@ fn an_older_replica_is_refused_only_while_a_stream_needs_a_format_of_redis_8() {
     client.ask("DEL s");
     assert!(sync_as(&node, "9.1.0").starts_with("FULLRESYNC"));
 }
+
+/// A primary without active expiry and its replica, with a client of each.
+fn replicated() -> ([Node; 2], [Client; 2]) {
+    let primary =
+        Node::start(&["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"]);
+    let replica = Node::start(&["--replicaof", &format!("127.0.0.1 {}", primary.port)]);
+    let (mut client, mut there) = (primary.client(), replica.client());
+    client.ask("DEBUG SET-ACTIVE-EXPIRE 0");
+    client.ask("SET mark 1");
+    eventually("the replica follows", || there.ask("GET mark") == "1");
+    ([primary, replica], [client, there])
+}
+
+#[test]
+fn a_command_that_meets_an_expired_field_removes_it_only_on_the_primary() {
+    let (_nodes, [mut client, mut there]) = replicated();
+    for request in [
+        "HGET h f",
+        "HMGET h f f",
+        "HEXISTS h f",
+        "HSTRLEN h f",
+        "HDEL h f",
+        "HRANDFIELD h",
+        "HRANDFIELD h -2",
+        "HGETEX h FIELDS 1 f",
+        "HGETDEL h FIELDS 1 f",
+        "HSETEX h FXX FIELDS 1 f v",
+    ] {
+        client.ask("HSETEX h PX 1 FIELDS 1 f v");
+        client.ask("DEBUG SLEEP 0.005");
+        eventually("the field arrives", || there.ask("HLEN h") == "1");
+        there.ask(request);
+        assert_eq!(there.ask("HLEN h"), "1", "{request}");
+        client.ask(request);
+        assert_eq!(client.ask("EXISTS h"), "0", "{request}");
+        eventually("the removal arrives", || there.ask("EXISTS h") == "0");
+    }
+}
+
+#[test]
+fn rereading_pending_entries_counts_on_the_replica_too() {
+    let (_nodes, [mut client, mut there]) = replicated();
+    for request in [
+        "XADD s 1 f v",
+        "XADD s 2 f v",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g c STREAMS s >",
+        "XDEL s 1",
+        "XREADGROUP GROUP g c STREAMS s 0",
+        "XREADGROUP GROUP g c STREAMS s 0",
+    ] {
+        client.ask(request);
+    }
+    eventually("the count arrives", || there.ask("XPENDING s g - + 9").ends_with(" 3]]"));
+    assert_eq!(there.ask("XPENDING s g"), "[2 1-0 2-0 [[c 2]]]");
+}

@@ -108,7 +108,10 @@ pub(super) fn hget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     match keys.hash(args[1])?.and_then(|hash| hash.get(args[2])) {
         Some(value) => answer_text(reply, &value),
-        None => reply.null(),
+        None => {
+            reply.null();
+            ctx.remove_expired(args[1], &args[2..]);
+        }
     }
     DONE
 }
@@ -118,11 +121,18 @@ pub(super) fn hmget(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let (mut keys, reply) = ctx.split();
     let hash = keys.hash(args[1])?;
     reply.array(args.len() - 2);
+    let mut has_missed = false;
     for field in args.iter().skip(2) {
         match hash.and_then(|hash| hash.get(field)) {
             Some(value) => answer_text(reply, &value),
-            None => reply.null(),
+            None => {
+                reply.null();
+                has_missed = true;
+            }
         }
+    }
+    if has_missed {
+        ctx.remove_expired(args[1], &args[2..]);
     }
     DONE
 }
@@ -154,6 +164,9 @@ pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.notify(EventClass::Hash, "hdel", args[1]);
         ctx.notify_if_gone(args[1]);
     }
+    if met_over {
+        ctx.remove_expired(args[1], &args[2..]);
+    }
     ctx.reply.integer(removed as i64);
     DONE
 }
@@ -161,6 +174,9 @@ pub(super) fn hdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 /// `HEXISTS key field`
 pub(super) fn hexists(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let exists = ctx.keys().hash(args[1])?.is_some_and(|hash| hash.get(args[2]).is_some());
+    if !exists {
+        ctx.remove_expired(args[1], &args[2..]);
+    }
     ctx.reply.integer(i64::from(exists));
     DONE
 }
@@ -177,6 +193,9 @@ pub(super) fn hstrlen(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let mut keys = ctx.keys();
     let value = keys.hash(args[1])?.and_then(|hash| hash.get(args[2]));
     let len = value.map_or(0, |value| value.len());
+    if len == 0 {
+        ctx.remove_expired(args[1], &args[2..]);
+    }
     ctx.reply.integer(len as i64);
     DONE
 }

@@ -1,17 +1,18 @@
-//! Hash field expiry commands, as in Valkey 9.
+//! Hash field expiry commands, as in Valkey 9. Seconds are rounded up, as in Redis.
 //!
 //! Replicas get an absolute time, never a relative one, or an HDEL if that time has passed. An
-//! expired field stays hidden until the active cycle removes it.
+//! expired field stays hidden until the active cycle, or a command that asks for it, removes it.
 
 use holdfast_store::hash::HashView;
 use holdfast_store::number::IntText;
 
 use super::fields::{self, NOT_AS_MANY};
-use crate::commands::expire::{Conditions, seconds};
+use crate::commands::expire::Conditions;
 use crate::commands::parse::integer;
 use crate::commands::{CommandError, Ctx};
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
 use crate::engine::keyspace::notify::EventClass;
+use crate::engine::persistence::snapshot;
 use crate::engine::replication::features::Feature;
 
 const NO_FIELD: i64 = -2;
@@ -32,6 +33,10 @@ pub(super) fn point_ms(
     at_ms.filter(|_| number >= 0).map(|at_ms| at_ms.min(i64::MAX - 1)).ok_or_else(|| {
         CommandError::text(format!("ERR invalid expire time in '{command}' command"))
     })
+}
+
+fn seconds(ms: i64) -> i64 {
+    ms / 1000 + i64::from(ms % 1000 > 0)
 }
 
 /// What a change of expiries did.
@@ -66,6 +71,20 @@ impl Changed<'_> {
 }
 
 impl Ctx<'_> {
+    /// Removes those of the fields that have expired, so that HLEN and EXISTS agree with the reply.
+    /// Call it last: it reports the deletion of the key itself.
+    pub(super) fn remove_expired(&mut self, key: &[u8], fields: &[&[u8]]) {
+        if self.may_remove_expired() {
+            self.core.store.expire_named_fields(self.db, key, fields, self.now_ms);
+        }
+    }
+
+    /// A removal that cannot be committed would hold back the reply of a read. And reads do not
+    /// wait for a snapshot that has used up its memory, so they must not add to it.
+    pub(super) fn may_remove_expired(&self) -> bool {
+        !self.core.durability.is_blocked() && !snapshot::is_crowded(self.core)
+    }
+
     /// Records that fields of this hash expire at `at_ms`. Not every replica supports field expiry.
     pub(super) fn fields_expire(&mut self, key: &[u8], at_ms: i64) {
         self.core.store.note_field_expiry(self.db, key, at_ms);

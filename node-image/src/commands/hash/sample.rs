@@ -1,12 +1,13 @@
 //! HRANDFIELD and HSCAN.
 
+use holdfast_store::hash::HashView;
 use holdfast_store::random::Random;
 use holdfast_store::string::Text;
 use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::generic::scan::{ScanOptions, write_scan};
 use crate::commands::parse::{integer, is_word};
-use crate::commands::sample::distinct;
+use crate::commands::sample::{distinct, is_sparse};
 use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE, answer_text};
 
@@ -30,55 +31,66 @@ pub(super) fn hrandfield(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     if with_values && count.unsigned_abs() > (i64::MAX / 2) as u64 {
         return Err(CommandError::new("ERR value is out of range"));
     }
-    let mut random = Random::new(ctx.core.store.random().next_u64());
+    let mut random = begin(ctx, args[1]);
     let (mut keys, reply) = ctx.split();
     let Some(hash) = keys.hash(args[1])? else {
         reply.array(0);
         return DONE;
     };
     let wanted = count.unsigned_abs() as usize;
-    if hash.present() == 0 {
-        reply.array(0);
-    } else if count < 0 {
-        open(reply, wanted, with_values);
-        let all: Vec<_> = hash.is_small().then(|| hash.iter()).into_iter().flatten().collect();
-        for _ in 0..wanted {
-            if reply.is_over() {
-                break;
-            }
-            let pair = match all.len() {
-                0 => hash.random(|| random.next_u64()),
-                len => all.get(random.below(len as u64) as usize).cloned(),
-            };
-            if let Some(pair) = pair {
-                write(reply, pair, with_values);
-            }
-        }
+    let mark = reply.mark();
+    let pairs = if count < 0 {
+        write_repeating(reply, hash, wanted, with_values, &mut random)
     } else {
-        let draw = |random: &mut Random| hash.random(|| random.next_u64());
-        let chosen = distinct(hash.present(), wanted, &mut random, hash.iter(), draw);
-        open(reply, chosen.len(), with_values);
-        for pair in chosen {
-            write(reply, pair, with_values);
-        }
-    }
+        // Counting the unexpired fields may take a pass over all of them.
+        let len = if is_sparse(hash.len(), wanted) { hash.len() } else { hash.present() };
+        let draw = |random: &mut Random| hash.draw(wanted, || random.next_u64());
+        let emit = |pair| write(reply, pair, with_values);
+        distinct((len, wanted), &mut random, || hash.iter(), draw, |pair| &pair.0, emit)
+    };
+    // Pairs are two-element arrays in RESP3, and flat in RESP2.
+    reply.array_at(mark, if with_values && !reply.is_resp3() { pairs * 2 } else { pairs });
     DONE
 }
 
+/// Removes expired fields that would slow the draws down, and seeds a generator for them.
+fn begin(ctx: &mut Ctx<'_>, key: &[u8]) -> Random {
+    if ctx.may_remove_expired() {
+        ctx.core.store.expire_sampled_fields(ctx.db, key, ctx.now_ms);
+    }
+    Random::new(ctx.core.store.random().next_u64())
+}
+
+/// Writes fields that may repeat, and returns how many.
+fn write_repeating(
+    reply: &mut ReplyBuf,
+    hash: HashView<'_>,
+    wanted: usize,
+    with_values: bool,
+    random: &mut Random,
+) -> usize {
+    // Drawing from a list is faster for a block, and for a table of mostly expired fields.
+    let mut listed: Option<Vec<_>> = hash.is_small().then(|| hash.iter().collect());
+    for written in 0..wanted {
+        let drawn = if listed.is_none() { hash.draw(wanted, || random.next_u64()) } else { None };
+        let pair = drawn.or_else(|| {
+            let all = listed.get_or_insert_with(|| hash.iter().collect());
+            all.get(random.below(all.len().max(1) as u64) as usize).cloned()
+        });
+        let Some(pair) = pair.filter(|_| !reply.is_over()) else { return written };
+        write(reply, pair, with_values);
+    }
+    wanted
+}
+
 fn one_field(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
-    let mut random = Random::new(ctx.core.store.random().next_u64());
+    let mut random = begin(ctx, key);
     let (mut keys, reply) = ctx.split();
     match keys.hash(key)?.and_then(|hash| hash.random(|| random.next_u64())) {
         Some((field, _)) => reply.bulk(&field),
         None => reply.null(),
     }
     DONE
-}
-
-/// Pairs are two-element arrays in RESP3, and flat in RESP2.
-fn open(reply: &mut ReplyBuf, pairs: usize, with_values: bool) {
-    let flat = with_values && !reply.is_resp3();
-    reply.array(if flat { pairs * 2 } else { pairs });
 }
 
 fn write(reply: &mut ReplyBuf, (field, value): Pair<'_>, with_values: bool) {

@@ -108,6 +108,7 @@ pub(super) fn hsetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let fields_fit = options.fields.is_none_or(|wanted| pairs.iter().all(|p| there(p) == wanted));
     let at_ms = if key_fits { at_ms(ctx, options.expiry)? } else { None };
     if !key_fits || !fields_fit {
+        ctx.remove_expired(key, &pairs.iter().map(|[field, _]| *field).collect::<Vec<_>>());
         ctx.reply.integer(0);
         return DONE;
     }
@@ -263,6 +264,7 @@ pub(super) fn hgetex(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         ctx.effect(&[&[&b"HPERSIST"[..], key, b"FIELDS", &count], &persisted[..]].concat());
         ctx.notify(EventClass::Hash, "hpersist", key);
     }
+    ctx.remove_expired(key, fields);
     DONE
 }
 
@@ -293,5 +295,6 @@ pub(super) fn hgetdel(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     let answers = answers.unwrap_or_else(|| vec![None; fields.len()]);
     write_all(ctx, &answers);
+    ctx.remove_expired(key, fields);
     DONE
 }

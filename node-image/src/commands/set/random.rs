@@ -2,6 +2,7 @@
 
 use holdfast_store::random::Random;
 use holdfast_store::set::Set;
+use holdfast_store::string::Text;
 
 use crate::commands::parse::count;
 use crate::commands::sample::{distinct, wished};
@@ -110,10 +111,12 @@ pub(super) fn srandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             }
         }
         (Some((wanted, false)), Some(set)) => {
-            let all = set.iter().map(|member| member.to_vec());
-            let chosen = distinct(set.len(), wanted, &mut random, all, |r| draw(set, r));
-            reply.array(chosen.len());
-            chosen.iter().for_each(|member| reply.bulk(member));
+            let mark = reply.mark();
+            let draw = |random: &mut Random| set.random(|| random.next_u64());
+            let emit = |member: Text<'_>| reply.bulk(&member);
+            let count =
+                distinct((set.len(), wanted), &mut random, || set.iter(), draw, |name| name, emit);
+            reply.array_at(mark, count);
         }
     }
     DONE

@@ -142,9 +142,11 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
         Some((wanted, false)) => {
             let len = set.len();
-            let places = distinct(len, wanted, &mut random, 0..len, |r| Some(draw(r)));
-            open(reply, places.len(), with_scores);
-            places.into_iter().for_each(|place| write_at(reply, place));
+            open(reply, wanted.min(len), with_scores);
+            let ranks = || (0..len).map(usize::to_le_bytes);
+            let draw = |random: &mut Random| Some(draw(random).to_le_bytes());
+            let emit = |rank| write_at(reply, usize::from_le_bytes(rank));
+            distinct((len, wanted), &mut random, ranks, draw, |rank| rank, emit);
         }
     }
     DONE

@@ -1,4 +1,4 @@
-//! The active expiry cycle, for keys and hash fields.
+//! Removes expired keys and hash fields: in the active cycle, and when a command meets them.
 //!
 //! There is no separate table of deadlines. Each slot's table and each of its segments keeps a
 //! lower bound of its earliest deadline. The cycle walks the tables in turn, skips what cannot be
@@ -6,10 +6,17 @@
 //! there next time. A hash keeps such bounds for its fields, and reports the earliest.
 
 use super::{ExpiryRule, KeyLocation, Store, db::Db};
-use crate::{entry::Entry, value::Value};
+use crate::{entry::Entry, hash::Hash, random::Random, value::Value};
 
 /// Skipping this many tables costs one step of the budget.
 const TABLES_PER_STEP: usize = 32;
+
+/// A command that samples a hash removes up to this many expired fields, or this part of the hash.
+const SAMPLED_FIELDS: usize = 1024;
+const SAMPLED_PART: usize = 64;
+
+/// If this many random fields have all expired, most of the hash probably has.
+const PROBES: usize = 8;
 
 /// The position at which the cycle resumes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,19 +106,58 @@ impl Store {
         }
     }
 
-    /// Removes some expired fields of a hash, and returns how many.
+    /// Removes those of the named fields that have expired, if the rule is `Delete`.
+    pub fn expire_named_fields(&mut self, db: usize, key: &[u8], names: &[&[u8]], now_ms: i64) {
+        let Some((place, hash)) = self.expirable_hash(db, key) else { return };
+        let due: Vec<_> =
+            names.iter().copied().filter(|name| hash.is_expired(name, now_ms)).collect();
+        if !due.is_empty() {
+            self.expire_fields(db, place, key, now_ms, |hash| {
+                due.into_iter().filter(|name| hash.remove(name)).map(Box::from).collect()
+            });
+        }
+    }
+
+    /// Removes a batch of expired fields, if the rule is `Delete`. In a large hash it does so only
+    /// if most seem to have expired: searching for a few would cost more than skipping them.
+    pub fn expire_sampled_fields(&mut self, db: usize, key: &[u8], now_ms: i64) {
+        let mut random = Random::new(self.random.next_u64());
+        let Some((place, hash)) = self.expirable_hash(db, key) else { return };
+        let mut probe = || hash.random(|| random.next_u64())?.2.filter(|at_ms| *at_ms < now_ms);
+        let is_due = if hash.len() <= SAMPLED_FIELDS {
+            hash.earliest_ms() < now_ms
+        } else {
+            (0..PROBES).all(|_| probe().is_some())
+        };
+        if is_due {
+            let wanted = SAMPLED_FIELDS.max(hash.len() / SAMPLED_PART);
+            self.expire_fields(db, place, key, now_ms, |hash| hash.take_due(now_ms, wanted));
+        }
+    }
+
+    /// The hash of a key, if it has deadlines that this store may act on.
+    fn expirable_hash(&self, db: usize, key: &[u8]) -> Option<(KeyLocation, &Hash)> {
+        if self.rule != ExpiryRule::Delete || self.with_expiring_fields(db) == 0 {
+            return None;
+        }
+        let place = self.place(key);
+        let hash = self.entry(db, place, key)?.hash()?;
+        (hash.expiring() > 0 && !self.is_hidden(place.slot)).then_some((place, hash))
+    }
+
+    /// Queues the fields that `take` removes from a hash to be reported, and returns how many.
     fn expire_fields(
         &mut self,
         db: usize,
         place: KeyLocation,
         key: &[u8],
         now_ms: i64,
-        wanted: usize,
+        take: impl FnOnce(&mut Hash) -> Vec<Box<[u8]>>,
     ) -> usize {
         let access = self.entry(db, place, key).map(Entry::access);
         let Some(mut value) = self.get_mut(db, key, now_ms) else { return 0 };
         let Value::Hash(hash) = &mut *value else { return 0 };
-        let fields = hash.take_due(now_ms, wanted);
+        let fields = take(hash);
         drop(value);
         // A field's expiry does not count as an access to the key.
         if let (Some(access), Some(entry)) = (access, self.entry(db, place, key)) {
@@ -186,7 +232,8 @@ impl Store {
             }
             for (place, key) in due_fields.drain(..) {
                 let wanted = (*left / TABLES_PER_STEP).max(1);
-                let gone = self.expire_fields(db, place, &key, now_ms, wanted);
+                let gone = self
+                    .expire_fields(db, place, &key, now_ms, |hash| hash.take_due(now_ms, wanted));
                 *left = left.saturating_sub(gone * TABLES_PER_STEP);
                 progress.expired += gone;
             }
