@@ -45,6 +45,9 @@ struct Args {
     /// The server to compare with: redis-server or valkey-server.
     #[arg(long, default_value = "redis-server")]
     peer: PathBuf,
+    /// Redis 8.8 or later, which the sweep compares with for the commands that Valkey lacks.
+    #[arg(long, default_value = "redis-server")]
+    redis: PathBuf,
     /// First of the two ports to use. The sweep uses four.
     #[arg(long, default_value_t = 21600)]
     port: u16,
@@ -206,7 +209,7 @@ fn run_sweep(args: &Args) -> Result<(), Failure> {
     servers::allow_many_files()?;
     let mut report = Report::default();
     let programs = args.programs().map(|program| Program { core: None, ..program });
-    let failures = sweep::run(&programs, &args.only, args.attempts, &mut report)?;
+    let failures = sweep::run(&programs, &args.redis, &args.only, args.attempts, &mut report)?;
     if let Some(path) = &args.json {
         std::fs::write(path, report.json())?;
     }

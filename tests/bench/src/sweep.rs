@@ -11,6 +11,7 @@ mod table;
 mod verdict;
 
 use std::collections::HashMap;
+use std::path::Path;
 
 use crate::Failure;
 use crate::report::Report;
@@ -23,17 +24,22 @@ pub use verdict::{Costs, Verdict};
 /// `N` of the cases: the usual size, and ten times that.
 pub const SIZES: [usize; 2] = [5_000, 50_000];
 
+/// The family that is compared with Redis instead of the peer.
+const REDIS_FAMILY: &str = "redis8";
+
 /// Measures the cases of the commands or families in `only`, or all, each at most `attempts` times.
 /// Returns what failed.
 pub fn run(
     programs: &[Program; 2],
+    redis: &Path,
     only: &[String],
     attempts: usize,
     report: &mut Report,
 ) -> Result<Vec<String>, Failure> {
     let table = Table::parse(table::CASES)?;
     let mut failures = uncovered(&table, &programs[0])?;
-    let mut sweep = Sweep { programs, table: &table, data: HashMap::new(), servers: Vec::new() };
+    let mut sweep =
+        Sweep { programs, redis, table: &table, data: HashMap::new(), servers: Vec::new() };
     let mut count = 0;
     for family in &table.families {
         sweep.servers.clear();
@@ -80,6 +86,7 @@ fn uncovered(table: &Table, ours: &Program) -> Result<Vec<String>, Failure> {
 
 struct Sweep<'a> {
     programs: &'a [Program; 2],
+    redis: &'a Path,
     table: &'a Table,
     /// The requests that build each data set, by its name and size.
     data: HashMap<(&'a str, usize), Vec<Action>>,
@@ -108,7 +115,11 @@ impl<'a> Sweep<'a> {
     fn measure(&mut self, family: &Family, case: &'a Case) -> Result<Costs, Failure> {
         if self.servers.is_empty() || !family.cluster {
             self.servers.clear();
-            self.servers = start(self.programs, family)?;
+            let mut programs = self.programs.each_ref().map(|program| program.beside(0));
+            if family.name == REDIS_FAMILY {
+                programs[1].path = self.redis.into();
+            }
+            self.servers = start(&programs, family)?;
         }
         let mut costs = Costs::default();
         for ((size, servers), costs) in SIZES.into_iter().zip(&mut self.servers).zip(&mut costs.0) {
