@@ -258,15 +258,17 @@ fn merge(live: &mut Value, config: &Value, of: &ResourceType, path: &[&str]) {
         }
         (Value::Array(live), Value::Array(config)) if list_kind(of, path) != ListKind::Atomic => {
             let kind = list_kind(of, path);
+            // As in Kubernetes, the applied items end up in the order of the configuration.
+            let mut next = 0;
             for wanted in config {
                 let element = element_of(wanted, &kind);
-                match live.iter_mut().find(|item| element_of(item, &kind) == element) {
-                    Some(item) if matches!(element, Element::Key(_)) => {
-                        merge(item, wanted, of, path);
-                    }
-                    Some(_) => {}
-                    None => live.push(wanted.clone()),
+                let found = live.iter().position(|item| element_of(item, &kind) == element);
+                let mut item = found.map_or_else(|| wanted.clone(), |at| live.remove(at));
+                if matches!(element, Element::Key(_)) {
+                    merge(&mut item, wanted, of, path);
                 }
+                next = found.map_or(live.len() + 1, |at| next.max(at + 1));
+                live.insert(next - 1, item);
             }
         }
         (live, config) => *live = config.clone(),

@@ -119,3 +119,13 @@ fn managed_fields_may_not_be_applied() {
     let config = json!({"metadata": {"name": "a", "managedFields": []}});
     assert_eq!(run(&Value::Null, &config, "op", false).unwrap_err().code(), 400);
 }
+
+#[test]
+fn applied_items_take_the_order_of_the_configuration() {
+    let config = |names: &str| with_containers(names.chars().map(|c| json!({"name": c})).collect());
+    let mut live = Value::Null;
+    for names in ["acd", "abcd", "dcba", "eca"] {
+        live = run(&live, &config(names), "op", false).unwrap();
+        assert_eq!(live["spec"], config(names)["spec"]);
+    }
+}
