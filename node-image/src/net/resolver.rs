@@ -26,9 +26,6 @@ pub const PATIENCE_MS: u64 = 1000;
 /// Threads that may hang in the system's resolver at the same time.
 const WORKERS: usize = 4;
 
-/// Maximum pending lookups. Further requests are ignored.
-const WAITING_MAX: usize = 1024;
-
 struct Query {
     node: NodeId,
     name: String,
@@ -69,9 +66,10 @@ impl Resolver {
         Ok(Self { questions, open: BTreeMap::new() })
     }
 
-    /// Starts a lookup of `name`, unless one is pending for this node.
+    /// Starts a lookup of `name`, unless one is pending for this node. Each ends with an answer
+    /// or a timeout, which the caller may be waiting for.
     pub fn ask(&mut self, now_ms: u64, node: NodeId, name: &str) {
-        if self.open.contains_key(&node) || self.open.len() >= WAITING_MAX {
+        if self.open.contains_key(&node) {
             return;
         }
         let question = Query { node, name: name.to_owned(), asked: Instant::now() };
@@ -147,6 +145,15 @@ mod tests {
         got.sort_by_key(|answer| answer.node);
         assert_eq!(got[0], Answer { node: a, ip: Some([10, 1, 2, 3].into()) });
         assert!(got[1].ip.is_some_and(|ip| ip.is_loopback()), "{:?}", got[1]);
+    }
+
+    #[test]
+    fn no_lookup_is_dropped_however_many_are_pending() {
+        let (mut resolver, _answers) = start();
+        for number in 0..2000 {
+            resolver.ask(0, format!("{number:040}").parse().unwrap(), "127.0.0.1");
+        }
+        assert_eq!(resolver.overdue(PATIENCE_MS).len(), 2000);
     }
 
     #[test]
