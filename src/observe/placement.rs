@@ -188,6 +188,9 @@ impl PlacementCache {
         label: &str,
         value: &str,
     ) -> Option<(String, HostHealth)> {
+        if label == rules::NAME_FIELD {
+            return self.health_by_name(reader, value).await;
+        }
         let selector = format!("{label}={value}");
         let params = ListParams::default().labels(&selector);
         if self.is_due(&selector)

@@ -12,6 +12,9 @@ use crate::facts::HostHealth;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
+/// The only key that `matchFields` allows.
+pub(super) const NAME_FIELD: &str = "metadata.name";
+
 fn taints(node: &Node) -> impl Iterator<Item = &Taint> {
     node.spec.iter().flat_map(|spec| spec.taints.iter().flatten())
 }
@@ -84,17 +87,20 @@ fn holds(rule: &NodeSelectorRequirement, value: Option<&str>) -> bool {
 
 /// The label and value that tie a volume to a single Kubernetes node. `None` for a volume that a
 /// zone or several nodes can mount. CSI drivers for local disks have labels of their own, whose
-/// value is the name of the node that the volume was provisioned for.
+/// value is the name of the node that the volume was provisioned for. A volume that is tied by
+/// the node's name has [`NAME_FIELD`] in place of a label.
 pub(super) fn only_node(
     affinity: &NodeSelector,
     provisioned_for: Option<&str>,
 ) -> Option<(String, String)> {
-    let [NodeSelectorTerm { match_expressions, .. }] = &affinity.node_selector_terms[..] else {
+    let [NodeSelectorTerm { match_expressions, match_fields }] = &affinity.node_selector_terms[..]
+    else {
         return None;
     };
-    match_expressions.iter().flatten().find_map(|rule| {
+    match_fields.iter().chain(match_expressions).flatten().find_map(|rule| {
         let [value] = rule.values.as_deref()? else { return None };
-        let names_node = rule.key == HOSTNAME || provisioned_for == Some(value);
+        let names_node =
+            [HOSTNAME, NAME_FIELD].contains(&&*rule.key) || provisioned_for == Some(value);
         (rule.operator == "In" && names_node).then(|| (rule.key.clone(), value.clone()))
     })
 }
@@ -120,6 +126,17 @@ mod tests {
         assert!(is_local("topology.topolvm.io/node", &["a.example"]));
         assert!(!is_local("topology.kubernetes.io/zone", &["zone-a"]));
         assert!(!is_local(HOSTNAME, &["a", "b"]));
+    }
+
+    #[test]
+    fn a_volume_that_is_pinned_by_the_node_name_is_local() {
+        let only = |operator: &str| {
+            let rule = json!({"key": NAME_FIELD, "operator": operator, "values": ["a"]});
+            let affinity = json!({"nodeSelectorTerms": [{"matchFields": [rule]}]});
+            only_node(&from_value(affinity).unwrap(), None)
+        };
+        assert_eq!(only("In"), Some((NAME_FIELD.to_owned(), "a".to_owned())));
+        assert_eq!(only("NotIn"), None);
     }
 
     #[test]
