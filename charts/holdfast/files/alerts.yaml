@@ -48,7 +48,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.name }} does not provide the durable writes that its spec asks for."
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} does not provide the durable writes that its spec asks for, or a shard is down to one copy."
           description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The Durable condition gives the cause and the remedy."
       - alert: HoldfastSlotsLost
         expr: increase(holdfast_slots_lost_total[30m]) > 0
@@ -98,6 +98,20 @@ groups:
         annotations:
           summary: "A rolling update of {{ $labels.namespace }}/{{ $labels.name }} is blocked."
           description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The UpdateBlocked condition gives the cause and the remedy."
+      - alert: HoldfastStalled
+        expr: holdfast_condition{condition="Stalled"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.name }} cannot reach its spec without your action."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The Stalled condition gives the cause and the remedy."
+      - alert: HoldfastPodsStranded
+        expr: holdfast_condition{condition="PodsStranded"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A pod of {{ $labels.namespace }}/{{ $labels.name }} is bound to a lost Kubernetes node."
+          description: "Run kubectl holdfast status {{ $labels.name }} -n {{ $labels.namespace }}. The PodsStranded condition gives the cause and the remedy."
       - alert: HoldfastNotAsWished
         expr: >-
           holdfast_condition{condition="Ready"} == 0

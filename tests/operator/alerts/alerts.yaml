@@ -309,3 +309,21 @@ tests:
       - eval_time: 23m
         expr: 'count(ALERTS{alertname="HoldfastNotDurable",alertstate="firing"})'
         exp_samples: []
+  - name: a stranded pod stalls a cluster
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_condition{name="cache",condition="Stalled"}', values: "0x9 1x10 0x5"}
+      - {series: 'holdfast_condition{name="cache",condition="PodsStranded"}', values: "1x20 0x5"}
+    promql_expr_test:
+      - eval_time: 12m
+        expr: 'count(ALERTS{alertname="HoldfastStalled",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 18m
+        expr: 'count(ALERTS{alertname="HoldfastStalled",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
+      - eval_time: 12m
+        expr: 'count(ALERTS{alertname="HoldfastPodsStranded",alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 18m
+        expr: 'count(ALERTS{alertname="HoldfastPodsStranded",alertstate="firing"})'
+        exp_samples: [{labels: "{}", value: 1}]
