@@ -22,6 +22,7 @@ use super::effect::Deleted;
 use super::{ActError, Effect};
 use crate::api::{FIELD_MANAGER, LABEL_ROLE, RedisCluster, SecretPurpose};
 use crate::observe::{Observation, connection};
+use crate::plan::hibernation::pod_that_must_save;
 use crate::plan::{MetadataPatch, SetPatch};
 use crate::resources::{Connection, Kind, Object, owners, ownership_patch, secret};
 use crate::runtime::OperatorContext;
@@ -31,6 +32,9 @@ use crate::validate::validate;
 
 /// Longest wait for one answer of the API server.
 const API_DEADLINE: Duration = Duration::from_secs(5);
+
+/// The least time that a hibernating primary gets for its last snapshot.
+const LAST_SAVE_SECONDS: u64 = 3600;
 
 /// Random bytes in a password; it has twice as many characters.
 const PASSWORD_BYTES: usize = 24;
@@ -81,8 +85,13 @@ pub(super) async fn perform(
             ctx.shelves.volumes.put(key, grown);
             Ok(())
         }
-        Effect::Delete { what: kind, name, uid } => delete(ctx, key, *kind, name, uid, &what).await,
-        Effect::PatchSet(patch) => patch_set(ctx, key, patch, &what).await,
+        Effect::Delete { what: kind, name, uid } => {
+            delete(ctx, key, *kind, name, uid, None, &what).await
+        }
+        Effect::PatchSet(patch) => {
+            allow_last_save(ctx, observation, patch, &what).await?;
+            patch_set(ctx, key, patch, &what).await
+        }
         Effect::Finalizers(names) => {
             let finalizers = serde_json::json!({ "finalizers": names });
             patch_metadata(ctx, observation, key, finalizers, &what).await
@@ -238,12 +247,26 @@ async fn create_secret(
     }
 }
 
+/// Deletes a hibernating primary before its StatefulSet does, because only the first deletion can
+/// extend the grace period. If the patch does not follow, the pod restarts with all of its data.
+async fn allow_last_save(
+    ctx: &OperatorContext,
+    observation: &Observation,
+    patch: &SetPatch,
+    what: &impl Fn() -> String,
+) -> Result<(), ActError> {
+    let Some(pod) = pod_that_must_save(patch, &observation.observed) else { return Ok(()) };
+    let grace_seconds = u32::try_from(pod.grace_seconds.max(LAST_SAVE_SECONDS)).ok();
+    delete(ctx, &observation.key, Deleted::Pod, &pod.name, &pod.uid, grace_seconds, what).await
+}
+
 async fn delete(
     ctx: &OperatorContext,
     key: &ClusterKey,
     kind: Deleted,
     name: &str,
     uid: &str,
+    grace_seconds: Option<u32>,
     what: &impl Fn() -> String,
 ) -> Result<(), ActError> {
     let version = kind.api_version().parse().unwrap_or_else(|_| GroupVersion::gv("", "v1"));
@@ -257,7 +280,7 @@ async fn delete(
         _ => DeleteParams::background(),
     };
     let mut params = params.preconditions(preconditions);
-    params.grace_period_seconds = (kind == Deleted::ForcedPod).then_some(0);
+    params.grace_period_seconds = (kind == Deleted::ForcedPod).then_some(0).or(grace_seconds);
     if matches!(kind, Deleted::Rendered(kind) if kind.comes_with().is_some()) {
         ctx.shelves.note_written(key);
     }

@@ -165,8 +165,9 @@ fn waiting(container: &ContainerStatus) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.as_ref()?;
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let is_explained = waiting.message.as_ref().is_some_and(|message| !message.is_empty());
     let why = match (reason.as_str(), last) {
-        ("ContainerCreating" | "PodInitializing", _) => return None,
+        ("ContainerCreating" | "PodInitializing", _) if !is_explained => return None,
         ("CrashLoopBackOff", Some(last)) => {
             let how = last.reason.as_deref().unwrap_or("Error");
             format!("{reason}: last terminated with {how}, exit code {}", last.exit_code)

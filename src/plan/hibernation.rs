@@ -54,6 +54,24 @@ pub(crate) fn stage(cluster: &ValidatedCluster, observed: &Observed) -> Stage {
     }
 }
 
+/// The persistence mode that writes the volumes, from the start of a hibernation to its end.
+pub(crate) fn written_mode(observed: &Observed) -> Option<PersistenceMode> {
+    let mark = sets(observed).find_map(|set| set.state.hibernated.as_ref())?;
+    serde_json::from_value(json!(mark)).ok().filter(|_| observed.carried.formed)
+}
+
+/// The pod that this patch stops, if its last writes survive only in the snapshot at its exit.
+#[cfg(feature = "client")]
+pub(crate) fn pod_that_must_save<'a>(
+    patch: &super::SetPatch,
+    observed: &'a Observed,
+) -> Option<&'a crate::facts::PodFact> {
+    let saves = patch.change == SetChange::Scale(0)
+        && written_mode(observed) == Some(PersistenceMode::Snapshot);
+    let set = sets(observed).find(|set| saves && set.uid == patch.uid)?;
+    observed.pods.iter().find(|pod| (pod.shard, pod.ordinal) == (set.shard, 0) && !pod.deleting)
+}
+
 /// Plans hibernation or waking. Returns false if the ordinary planner is in charge.
 pub(super) fn takes_over(context: &Context<'_>, plan: &mut Plan) -> bool {
     match stage(context.cluster, context.observed) {
@@ -273,6 +291,7 @@ fn wake(context: &Context<'_>, plan: &mut Plan) {
     if marked().all(|set| has_woken(context, set)) {
         return plan.steps.extend(marked().map(|set| SetChange::Hibernated(None).on(set)));
     }
+    objects::recreate_missing(context, plan);
     keep_serving(context, plan);
     presence::nudge_slow_starts(context, plan);
     for set in marked() {
@@ -281,7 +300,14 @@ fn wake(context: &Context<'_>, plan: &mut Plan) {
         if set.replicas < pods {
             plan.steps.push(SetChange::Scale(pods).on(set));
         }
-        if !has_woken {
+        if !has_woken && context.pod(set.shard, 0).is_some_and(fails_to_start) {
+            let message = format!(
+                "the primary cannot start, and no edit is applied until spec.persistence.mode is \
+                 {} again",
+                set.state.hibernated.as_deref().unwrap_or_default()
+            );
+            plan.wait(WaitingFor::UnsafeStop, &set.name, message);
+        } else if !has_woken {
             let message = "waiting for the primary to start and load its data".to_owned();
             plan.wait(WaitingFor::PodRunning, &set.name, message);
         }

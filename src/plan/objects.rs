@@ -97,6 +97,24 @@ pub(super) fn objects(context: &Context<'_>, tls: &Transition, plan: &mut Plan) 
     respect_taken_names(context, plan);
 }
 
+/// Recreates the deleted objects without which pods cannot start or be reached. Changes no other.
+pub(super) fn recreate_missing(context: &Context<'_>, plan: &mut Plan) {
+    use super::WaitingFor::{NameConflict, NameLookup, Secret};
+    let mut all = Plan::default();
+    objects(context, &Transition::default(), &mut all);
+    let is_missing = |object: &Object| {
+        let mut existing = context.observed.objects.iter();
+        matches!(object.kind, Kind::ConfigMap | Kind::Secret | Kind::Service | Kind::ServiceAccount)
+            && !existing.any(|fact| (fact.kind, &fact.name) == (object.kind, &object.name))
+    };
+    plan.steps.extend(all.steps.into_iter().filter(|step| match step {
+        Step::Apply(object) => is_missing(object),
+        step => matches!(step, Step::CreateSecret(_)),
+    }));
+    all.waiting_on.retain(|waiting| matches!(waiting.reason, NameConflict | NameLookup | Secret));
+    plan.waiting_on.extend(all.waiting_on);
+}
+
 /// Plans the finalizer and the owner references. Returns false if no object may be applied yet.
 pub(super) fn ownership(context: &Context<'_>, plan: &mut Plan) -> bool {
     let observed = context.observed;

@@ -13,7 +13,10 @@ pub(super) fn former_mode(
     cluster: &ValidatedCluster,
     observed: &Observed,
 ) -> Option<PersistenceMode> {
-    let config_map = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)?;
+    let Some(config_map) = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap) else {
+        let written = super::hibernation::written_mode(observed);
+        return written.filter(|mode| *mode != cluster.persistence.mode);
+    };
     let mode = mode_in(&config_map.live, cluster.persistence.mode)?;
     let desired = revision(cluster, observed.carried.cluster_id.as_ref()?.parse().ok()?);
     observed.pods.iter().any(|pod| pod.revision != desired).then_some(mode)

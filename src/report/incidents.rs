@@ -3,7 +3,8 @@
 //! Keys are also removed by deletion, expiry, eviction and migration, so a lower count alone proves
 //! nothing. All of those advance the shard's replication offset, which continues across a failover
 //! and a restart from disk. A loss is a new primary process with fewer keys *and* a lower offset
-//! than the previous one, or slots that the operator reassigns empty.
+//! than the previous one, or slots that the operator reassigns empty. After a hibernation in
+//! `snapshot` mode, the lower offset is enough.
 //!
 //! `status.lastServed` names the last primary process of each shard. It is updated in the same
 //! write that records the loss, so each loss is recorded once, even across a restart of the
@@ -16,9 +17,11 @@ use super::conditions::{Judgement, no};
 use super::events::{EventNote, note};
 use super::{Outcome, date};
 use crate::api::{
-    ANNOTATION_ACKNOWLEDGED, Incident, Incidents, LastServed, RedisCluster, RedisClusterStatus,
+    ANNOTATION_ACKNOWLEDGED, Incident, Incidents, LastServed, PersistenceMode, RedisCluster,
+    RedisClusterStatus,
 };
 use crate::facts::Observed;
+use crate::plan::hibernation::written_mode;
 use crate::plan::topology::{Leader, Topology};
 use crate::plan::{Step, slots_text};
 
@@ -98,10 +101,13 @@ impl IncidentLog {
             }
             let now = LastServed::of(shard, primary.state);
             let Some(before) = self.replace(now.clone()) else { continue };
-            if before.boot_id != now.boot_id && now.keys < before.keys && now.offset < before.offset
-            {
+            let is_behind = before.boot_id != now.boot_id && now.offset < before.offset;
+            let was_to_save = written_mode(observed) == Some(PersistenceMode::Snapshot);
+            if is_behind && (now.keys < before.keys || was_to_save) {
+                let cause = if was_to_save { ", and its last snapshot is missing" } else { "" };
                 let message = format!(
-                    "shard {shard} came back on {} with {} keys; it had {} keys when last seen",
+                    "shard {shard} came back on {} with {} keys; it had {} keys when last \
+                     seen{cause}",
                     primary.pod.name, now.keys, before.keys
                 );
                 self.events.push(note(true, "DataLost", message.clone()));

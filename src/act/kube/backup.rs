@@ -25,7 +25,7 @@ pub(super) async fn perform(
         BackupStep::ReplaceAgent(name, uid) => {
             let is_stranded = observation.observed.backups.agent.iter().any(|one| one.is_stranded);
             let how = if is_stranded { Deleted::ForcedPod } else { Deleted::Pod };
-            return delete(ctx, key, how, name, uid, &what).await;
+            return delete(ctx, key, how, name, uid, None, &what).await;
         }
         BackupStep::Delete(name, uid) => {
             let api = Api::<RedisBackup>::namespaced(ctx.client.clone(), &key.namespace);

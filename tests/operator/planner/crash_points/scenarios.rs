@@ -446,6 +446,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             (0, |world| world.edit_set("cache-1 restart")),
             (0, |world| wish(world, "hibernate", json!(true))),
             (24, |world| wish(world, "replicasPerShard", json!(2))),
+            (26, |world| world.objects.retain(|(_, name), _| name != "cache-config")),
             (26, |world| wish(world, "hibernate", json!(false))),
         ],
     },
