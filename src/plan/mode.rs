@@ -73,6 +73,15 @@ fn next_stage(
         );
         return (Standalone, (target == Cluster).then_some((WaitingFor::DatabasesInUse, message)));
     }
+    // Retained volumes can bring back several shards, which only cluster mode serves and merges.
+    let owns_slots = |pod: &PodFact| pod.view.state().is_some_and(|state| !state.slots.is_empty());
+    let is_split = observed.pods.iter().any(|pod| pod.shard > 0 && owns_slots(pod));
+    if current != Cluster && is_split && with_keys.is_none() {
+        return waiting(
+            Cluster,
+            "the volumes have several shards, which are merged first".to_owned(),
+        );
+    }
     let behind = first_pod(observed, |state| state.mode.unwrap_or_default() != current);
     let behind = behind.map(|pod| match pod.view.state().map_or("", |state| &state.config_fault) {
         "" => format!("waiting for {} to load its configuration", pod.name),
@@ -89,7 +98,13 @@ fn next_stage(
         );
         return (current, Some((WaitingFor::NodeTooOld, message)));
     }
-    if current == Cluster && !has_one_shard {
+    // A retained volume with several databases does not load in cluster mode. The other shards are
+    // then empty, but cannot be removed before it does.
+    let is_stuck = !observed.carried.formed
+        && !is_split
+        && observed.pods.iter().all(|pod| pod.shard == 0 || pod.view.state().is_some())
+        && observed.pods.iter().any(super::restore::fails_to_start);
+    if current == Cluster && !has_one_shard && !is_stuck {
         return waiting(current, "waiting until the other shards are removed".to_owned());
     }
     // A pod without a process reads the ConfigMap when it starts.
