@@ -39,22 +39,57 @@ struct Large {
     seed: HashSeed,
 }
 
+/// Two forms share a variant, because a third variant would add a word to every hash.
 #[derive(Clone, Debug)]
-enum Form {
+enum Stored {
     Small(Packed),
-    Timed(Box<TimedBlock>),
-    Large(Box<Large>),
+    Boxed(Box<Boxed>),
+}
+
+#[derive(Clone, Debug)]
+enum Boxed {
+    Timed(TimedBlock),
+    Large(Large),
+}
+
+/// A shared or mutable borrow of what is stored.
+enum Form<S, T, L> {
+    Small(S),
+    Timed(T),
+    Large(L),
+}
+
+impl Stored {
+    fn get(&self) -> Form<&Packed, &TimedBlock, &Large> {
+        match self {
+            Self::Small(packed) => Form::Small(packed),
+            Self::Boxed(boxed) => match &**boxed {
+                Boxed::Timed(block) => Form::Timed(block),
+                Boxed::Large(large) => Form::Large(large),
+            },
+        }
+    }
+
+    fn get_mut(&mut self) -> Form<&mut Packed, &mut TimedBlock, &mut Large> {
+        match self {
+            Self::Small(packed) => Form::Small(packed),
+            Self::Boxed(boxed) => match &mut **boxed {
+                Boxed::Timed(block) => Form::Timed(block),
+                Boxed::Large(large) => Form::Large(large),
+            },
+        }
+    }
 }
 
 /// A hash.
 #[derive(Clone, Debug)]
 pub struct Hash {
-    form: Form,
+    form: Stored,
 }
 
 impl Default for Hash {
     fn default() -> Self {
-        Self { form: Form::Small(Packed::default()) }
+        Self { form: Stored::Small(Packed::default()) }
     }
 }
 
@@ -86,7 +121,7 @@ impl Hash {
 
     /// How many fields it has.
     pub fn len(&self) -> usize {
-        match &self.form {
+        match self.form.get() {
             Form::Small(packed) => packed.count() / 2,
             Form::Timed(block) => block.len(),
             Form::Large(large) => large.fields.len(),
@@ -100,7 +135,7 @@ impl Hash {
 
     /// The encoding that OBJECT ENCODING reports.
     pub fn encoding(&self) -> Encoding {
-        match self.form {
+        match self.form.get() {
             Form::Small(_) => Encoding::Listpack,
             Form::Timed(_) | Form::Large(_) => Encoding::Hashtable,
         }
@@ -108,12 +143,12 @@ impl Hash {
 
     /// Whether the hash is a single block without room for deadlines.
     pub(crate) fn is_small(&self) -> bool {
-        matches!(self.form, Form::Small(_))
+        matches!(self.form.get(), Form::Small(_))
     }
 
     /// A small hash as a listpack, for RDB files.
     pub(crate) fn to_listpack(&self) -> Option<Vec<u8>> {
-        match &self.form {
+        match self.form.get() {
             Form::Small(packed) => Some(packed.to_listpack()),
             Form::Timed(_) | Form::Large(_) => None,
         }
@@ -121,7 +156,7 @@ impl Hash {
 
     /// The stored bytes of a small hash.
     pub(crate) fn block(&self) -> Option<&[u8]> {
-        match &self.form {
+        match self.form.get() {
             Form::Small(packed) => Some(packed.as_bytes()),
             Form::Timed(block) => Some(block.packed().as_bytes()),
             Form::Large(_) => None,
@@ -130,15 +165,15 @@ impl Hash {
 
     /// The inverse of [`Hash::block`], where [`Hash::is_small`] holds.
     pub(crate) fn from_block(block: &[u8]) -> Self {
-        Self { form: Form::Small(Packed::from_block(block)) }
+        Self { form: Stored::Small(Packed::from_block(block)) }
     }
 
     /// The heap size in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let fields = match &self.form {
+        let fields = match self.form.get() {
             Form::Small(packed) => packed.heap_bytes(),
-            Form::Timed(block) => heap::boxed::<TimedBlock>() + block.packed().heap_bytes(),
-            Form::Large(large) => heap::boxed::<Large>() + large.fields.heap_bytes(),
+            Form::Timed(block) => heap::boxed::<Boxed>() + block.packed().heap_bytes(),
+            Form::Large(large) => heap::boxed::<Boxed>() + large.fields.heap_bytes(),
         };
         fields + heap::boxed::<Self>()
     }
@@ -150,7 +185,7 @@ impl Hash {
 
     /// The value of a field, even if it has expired.
     pub fn get(&self, name: &[u8]) -> Option<Text<'_>> {
-        match &self.form {
+        match self.form.get() {
             Form::Small(packed) => {
                 let place = packed.behind(packed.find(name, 2)?, 1)?;
                 packed.word(place).map(PackedElement::text)
@@ -162,7 +197,7 @@ impl Hash {
 
     /// The value of a field with its expiry, in one search.
     fn get_timed(&self, name: &[u8]) -> Option<(Text<'_>, Option<i64>)> {
-        match &self.form {
+        match self.form.get() {
             Form::Small(_) => self.get(name).map(|value| (value, None)),
             Form::Timed(block) => block.find(name).map(|(_, value, at_ms)| (value, at_ms)),
             Form::Large(large) => large.find(name).map(|field| (field.value(), expiry_of(field))),
@@ -171,7 +206,7 @@ impl Hash {
 
     /// How many fields have a deadline.
     pub fn expiring(&self) -> usize {
-        match &self.form {
+        match self.form.get() {
             Form::Small(_) => 0,
             Form::Timed(block) => block.expiring(),
             Form::Large(large) => large.fields.timed(),
@@ -180,7 +215,7 @@ impl Hash {
 
     /// A lower bound of the deadlines of all fields; `i64::MAX` without any.
     pub fn earliest_ms(&self) -> i64 {
-        match &self.form {
+        match self.form.get() {
             Form::Small(_) => NEVER,
             Form::Timed(block) => block.earliest_ms(),
             Form::Large(large) => large.fields.earliest_ms(),
@@ -208,13 +243,13 @@ impl Hash {
         if self.len() > limits.hash_max_listpack_entries {
             self.make_large(limits);
         } else if self.is_small() {
-            self.form = Form::Timed(Box::new(TimedBlock::of(self.iter())));
+            self.form = Stored::Boxed(Box::new(Boxed::Timed(TimedBlock::of(self.iter()))));
         }
-        if let Form::Timed(block) = &mut self.form {
+        if let Form::Timed(block) = self.form.get_mut() {
             return block.set_expiry(name, expiry_ms);
         }
-        let Form::Large(large) = &mut self.form else { return false };
-        let Large { fields, seed } = &mut **large;
+        let Form::Large(large) = self.form.get_mut() else { return false };
+        let Large { fields, seed } = large;
         let hash = seed.hash(name);
         let Some(field) = fields.find_mut(hash, name) else { return false };
         let (had_ms, has_ms) = (field.deadline_ms(), expiry_ms.unwrap_or(NEVER));
@@ -230,7 +265,7 @@ impl Hash {
     /// about `wanted`.
     pub fn take_due(&mut self, now_ms: i64, wanted: usize) -> Vec<Box<[u8]>> {
         let mut due: Vec<Box<[u8]>> = Vec::new();
-        match &mut self.form {
+        match self.form.get_mut() {
             Form::Small(_) => {}
             Form::Timed(block) => due = block.due(now_ms, wanted),
             Form::Large(large) => {
@@ -257,12 +292,12 @@ impl Hash {
         let longest = name.len().max(value.len());
         let fits = |packed: &Packed| packed.has_room(name.len() + value.len());
         if longest > limits.hash_max_listpack_value
-            || matches!(&self.form, Form::Small(packed) if !fits(packed))
-            || matches!(&self.form, Form::Timed(block) if !fits(block.packed()))
+            || matches!(self.form.get(), Form::Small(packed) if !fits(packed))
+            || matches!(self.form.get(), Form::Timed(block) if !fits(block.packed()))
         {
             self.make_large(limits);
         }
-        let new = match &mut self.form {
+        let new = match self.form.get_mut() {
             Form::Small(packed) => {
                 let (name, value) = (EncodedElement::of(name), EncodedElement::of(value));
                 let found = packed.find_word(&name, 2).and_then(|place| packed.behind(place, 1));
@@ -274,7 +309,7 @@ impl Hash {
             }
             Form::Timed(block) => block.put(name, value, keep),
             Form::Large(large) => {
-                let Large { fields, seed } = &mut **large;
+                let Large { fields, seed } = large;
                 let hash = seed.hash(name);
                 match fields.find_mut(hash, name) {
                     Some(field) => {
@@ -305,7 +340,7 @@ impl Hash {
     }
 
     fn make_large(&mut self, limits: &Limits) {
-        if matches!(self.form, Form::Large(_)) {
+        if matches!(self.form.get(), Form::Large(_)) {
             return;
         }
         let seed = limits.seed;
@@ -314,19 +349,19 @@ impl Hash {
             let hash = seed.hash(&name);
             fields.insert(hash, Field::new(hash, &name, value, expiry_ms.unwrap_or(NEVER)), &seed);
         }
-        self.form = Form::Large(Box::new(Large { fields, seed }));
+        self.form = Stored::Boxed(Box::new(Boxed::Large(Large { fields, seed })));
     }
 
     /// Removes a field; false when there was none.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        match &mut self.form {
+        match self.form.get_mut() {
             Form::Small(packed) => {
                 let place = packed.find(name, 2);
                 place.inspect(|place| packed.remove(*place, 2)).is_some()
             }
             Form::Timed(block) => block.remove(name),
             Form::Large(large) => {
-                let Large { fields, seed } = &mut **large;
+                let Large { fields, seed } = large;
                 fields.remove(seed.hash(name), name).is_some()
             }
         }
@@ -340,7 +375,7 @@ impl Hash {
 
     /// Like `iter`, with each field's expiry.
     pub fn iter_timed(&self) -> impl Iterator<Item = Timed<'_>> {
-        let (mut small, mut timed, mut large) = match &self.form {
+        let (mut small, mut timed, mut large) = match self.form.get() {
             Form::Small(packed) => (Some(pairs(packed)), None, None),
             Form::Timed(block) => (None, Some(block.iter()), None),
             Form::Large(large) => (None, None, Some(large.fields.iter())),
@@ -356,7 +391,7 @@ impl Hash {
     /// next cursor, or 0 at the end. A small hash is visited in one call. Every field that exists
     /// throughout the scan is visited at least once.
     pub fn scan(&self, cursor: u64, mut show: impl FnMut(Timed<'_>)) -> u64 {
-        match &self.form {
+        match self.form.get() {
             Form::Small(_) | Form::Timed(_) => {
                 self.iter_timed().for_each(show);
                 0
@@ -369,7 +404,7 @@ impl Hash {
 
     /// Frees part of a large hash, or all of a small one. Returns the number of fields freed.
     pub(crate) fn crumble(&mut self) -> usize {
-        match &mut self.form {
+        match self.form.get_mut() {
             Form::Small(packed) => std::mem::take(packed).count() / 2,
             Form::Timed(_) => std::mem::take(self).len(),
             Form::Large(large) => loop {
@@ -386,7 +421,7 @@ impl Hash {
     /// A uniformly random field with its value and expiry. `random` must return a new number on
     /// each call.
     pub fn random(&self, mut random: impl FnMut() -> u64) -> Option<Timed<'_>> {
-        match &self.form {
+        match self.form.get() {
             Form::Small(packed) => {
                 let place = random() as usize % (packed.count() / 2).max(1);
                 pairs(packed).nth(place).map(shown)

@@ -118,7 +118,7 @@ proptest! {
                 prop_assert_eq!(hash.remove(&name), model.remove(&name).is_some());
             }
             prop_assert_eq!(hash.get(&name).map(|value| value.to_vec()), model.get(&name).cloned());
-            if let Form::Large(large) = &hash.form {
+            if let Form::Large(large) = hash.form.get() {
                 large.fields.check_bytes();
             }
         }
