@@ -86,6 +86,7 @@ pub fn report(
     let memory = memory::settings(cluster, observed);
     let history = IncidentLog::new(object, observed, &topology, outcome);
     let facts = Facts::new(&memory, &history, observed, plan, outcome, &topology, carried.formed);
+    let facts = Facts { overdue: facts.overdue_wait(&standing), ..facts };
     let mut status = RedisClusterStatus {
         observed_generation: cluster.generation,
         backup: facts.backup_status(standing.backup.as_ref(), &cluster_id),

@@ -174,8 +174,9 @@ fn conditions(status: &RedisClusterStatus, verbose: bool, colours: bool) -> Stri
             .find(|kind| kind.as_str() == condition.type_)
             .is_none_or(|kind| kind.is_good_when_true() == (condition.status == "True"));
         let is_good = is_good && condition.reason != "NoSpareCopy";
-        // These two only repeat the message of another condition.
-        let is_summary = matches!(&*condition.type_, "Reconciling" | "Stalled");
+        // These two mostly repeat the message of another condition.
+        let is_summary = matches!(&*condition.type_, "Reconciling" | "Stalled")
+            && condition.reason != "NoProgress";
         if (is_good || is_summary) && !verbose {
             continue;
         }

@@ -3,7 +3,8 @@
 //! Messages name pods and shards, but contain no figures that change on their own.
 //! `docs/reference/conditions.md` lists the reasons.
 
-use holdfast_wire::state::{NodeState, revision_of};
+use holdfast_wire::slot::SLOTS;
+use holdfast_wire::state::{ClientMode, NodeState, revision_of};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::Outcome;
@@ -33,6 +34,8 @@ pub(super) struct Facts<'f, 'a> {
     pub(super) difference: Option<String>,
     /// The stage of the restore or the import, and its condition.
     pub(super) bootstrap: (crate::api::BootstrapStage, Judgement),
+    /// A wait that the operator cannot end, and that has lasted too long.
+    pub(super) overdue: Option<String>,
 }
 
 impl<'f, 'a> Facts<'f, 'a> {
@@ -71,7 +74,18 @@ impl<'f, 'a> Facts<'f, 'a> {
         let bootstrap = super::bootstrap::advance(cluster, observed, plan, difference.as_ref());
         let (is_loaded, _, message) = &bootstrap.1;
         let difference = difference.or_else(|| (!is_loaded).then(|| message.clone()));
-        Self { cluster, observed, plan, topology, memory, history, formed, difference, bootstrap }
+        Self {
+            cluster,
+            observed,
+            plan,
+            topology,
+            memory,
+            history,
+            formed,
+            difference,
+            bootstrap,
+            overdue: None,
+        }
     }
 
     /// All conditions, with their transition times.
@@ -180,6 +194,9 @@ impl<'f, 'a> Facts<'f, 'a> {
         }
         if let Some(failure) = write_failure(self.topology) {
             return failure;
+        }
+        if let Some(message) = self.topology.owners().find_map(refusal) {
+            return (false, "SlotsNotServed", message);
         }
         match disk_fault(self.topology, |one| !one.slots.is_empty() && one.state.refuses_writes) {
             Some(message) => (false, "DiskWriteFailed", message),
@@ -382,6 +399,19 @@ impl<'f, 'a> Facts<'f, 'a> {
         }
         (true, "NodesAgree", format!("every node has applied {what}"))
     }
+}
+
+/// Why a standalone primary that has its data closes every connection.
+fn refusal(primary: &Member<'_>) -> Option<String> {
+    primary.state.mode.filter(|mode| *mode != ClientMode::Cluster)?;
+    let why = if primary.slots.len() < SLOTS {
+        "is in standalone mode, but owns only some of the slots"
+    } else if primary.state.cluster_ok {
+        return None;
+    } else {
+        "reports cluster_state:fail"
+    };
+    Some(format!("{} {why}", primary.pod.name))
 }
 
 /// The conditions that can be computed even when the spec is invalid.

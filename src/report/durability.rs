@@ -114,6 +114,15 @@ impl<'f, 'a> Facts<'f, 'a> {
             let why = settings.pending.as_deref().unwrap_or("waiting until all nodes agree");
             return no("Enabling", &format!("minCopies is not in force yet; {why}"));
         }
+        let alone = self.topology.owners().find(|primary| primary.copies() == Some(1));
+        if let Some(primary) = alone.filter(|_| self.cluster.replicas_per_shard > 0) {
+            let message = format!(
+                "{} has the only in-sync copy of its shard, so new writes would be lost with its \
+                 volume. If this lasts, check the pods and logs of its replicas",
+                primary.pod.name
+            );
+            return (false, "SingleCopy", message);
+        }
         match self.cluster.min_copies_warning() {
             Some(warning) => (true, "NoSpareCopy", warning),
             None => (true, "WritesDurable", "no failover loses an acknowledged write".to_owned()),

@@ -3,8 +3,29 @@
 //! They summarize the others. Unlike `Ready`, they also cover the delivery of the configuration and
 //! the passwords, so that a deployment does not count as finished before the nodes have them.
 
+use k8s_openapi::jiff::Timestamp;
+
 use super::conditions::{Facts, Judgement, NEEDS_A_PERSON, Verdict, no};
+use crate::api::RedisClusterStatus;
 use crate::api::conditions::ConditionType;
+use crate::plan::WaitingFor;
+
+/// As for a Deployment. Until then, an autoscaler, a reboot or another controller may end a wait.
+const DEADLINE_MS: i64 = 600_000;
+
+/// A node that has exited this often, and still does not start, will not start by itself.
+const RESTARTS_MAX: u32 = 3;
+
+/// The waits that the operator cannot end, each with the condition and status that tell its age.
+const EXTERNAL: [(WaitingFor, ConditionType, &str); 7] = [
+    (WaitingFor::LostNodeBlocked, ConditionType::PodsStranded, "True"),
+    (WaitingFor::ProofOfDeath, ConditionType::Available, "False"),
+    (WaitingFor::InSyncCopy, ConditionType::Ready, "False"),
+    (WaitingFor::Secret, ConditionType::Ready, "False"),
+    (WaitingFor::SlotRepairBlocked, ConditionType::Ready, "False"),
+    (WaitingFor::UnreachableNode, ConditionType::TopologyConverged, "False"),
+    (WaitingFor::Arbiters, ConditionType::QuorumSize, "False"),
+];
 
 const DELIVERIES: [ConditionType; 2] =
     [ConditionType::ConfigApplied, ConditionType::CredentialsApplied];
@@ -20,11 +41,50 @@ impl Facts<'_, '_> {
         }
     }
 
+    /// The cause, if the operation has been waiting too long for something outside the operator.
+    pub(super) fn overdue_wait(&self, standing: &RedisClusterStatus) -> Option<String> {
+        let is_advancing = self.plan.moves_slots()
+            || self.is_stopping()
+            || self.waiting(&[WaitingFor::LostNode]).is_some();
+        // An edit may be the remedy, and starts a new operation.
+        let is_edited = standing.observed_generation != self.cluster.generation;
+        self.operation_kind().filter(|_| !is_advancing && !is_edited)?;
+        let began: Timestamp = standing.operation.as_ref()?.started_at.parse().ok()?;
+        let crashing = self.observed.pods.iter().find(|pod| {
+            let container = &pod.container;
+            !container.waiting_reason.is_empty()
+                && container.restarts >= RESTARTS_MAX
+                && container.ended.iter().any(|run| run.finished_at_ms > began.as_millisecond())
+        });
+        if let Some(pod) = crashing {
+            let (name, namespace) = (&pod.name, &self.cluster.namespace);
+            return Some(format!(
+                "the node in {name} keeps exiting; for the cause, run kubectl logs -n {namespace} \
+                 {name}"
+            ));
+        }
+        let has_lasted = |kind: ConditionType, status: &str| {
+            standing.conditions.iter().any(|old| {
+                let since_ms = old.last_transition_time.0.max(began).as_millisecond();
+                (&*old.type_, &*old.status) == (kind.as_str(), status)
+                    && self.observed.at_ms - since_ms >= DEADLINE_MS
+            })
+        };
+        let mut waits = EXTERNAL.into_iter().filter(|(_, kind, status)| has_lasted(*kind, status));
+        let wait = waits.find_map(|(reason, ..)| self.waiting(&[reason])).map(ToString::to_string);
+        let obstacle = self.observed.obstacles.first().map(ToString::to_string);
+        let obstacle = obstacle.filter(|_| has_lasted(ConditionType::PodsBlocked, "True"));
+        obstacle.into_iter().chain(wait).reduce(|obstacle, wait| format!("{obstacle}; {wait}"))
+    }
+
     pub(super) fn stalled(&self) -> Judgement {
         if self.difference.is_some() && self.waiting(NEEDS_A_PERSON).is_some()
             || self.bootstrap_blocker().is_some()
         {
             return (true, "Blocked", self.judge(ConditionType::Ready).message);
+        }
+        if let Some(message) = &self.overdue {
+            return (true, "NoProgress", message.clone());
         }
         let is_refused =
             |verdict: &Verdict| matches!(verdict.reason, "OptionRefused" | "RuleRefused");

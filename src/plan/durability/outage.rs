@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_wire::id::NodeId;
+use holdfast_wire::voters::ARBITERS;
 
 use crate::api::{ANNOTATION_ACCEPT_LOSS, DurabilityMode};
 use crate::plan::arbiters::Voting;
@@ -23,8 +24,9 @@ use crate::validate::{ValidatedCluster, fnv64};
 /// A durable shard that stays without a primary unless a node returns or a user intervenes.
 pub(crate) struct Outage<'t, 'a> {
     pub(crate) shard: u16,
-    /// An in-sync copy responds, but too few voters do.
+    /// An in-sync copy responds, but too few voters do. A voter or a member may still return.
     pub(crate) lacks_voters: bool,
+    may_regain_voters: bool,
     /// The best remaining copy.
     pub(crate) candidate: Option<&'t Member<'a>>,
     /// The start of the outage's ID.
@@ -39,10 +41,16 @@ impl Outage<'_, '_> {
     /// What has happened, and what to do.
     pub(crate) fn message(&self, cluster: &ValidatedCluster) -> String {
         let Self { shard, missing, .. } = self;
-        let cause = if self.lacks_voters {
+        let cause = if self.lacks_voters && self.may_regain_voters {
             "too few voters respond to confirm an in-sync copy as primary. Bring the other \
              primaries or the arbiters back"
                 .to_owned()
+        } else if self.lacks_voters {
+            format!(
+                "the voters that knew the in-sync set are gone, so all of its members must \
+                 respond. Bring {} back with its volume",
+                missing.join(" and ")
+            )
         } else if let Some(pod) = self.faulty {
             format!("the in-sync copy in {pod} has a disk error. Repair or expand its volume")
         } else if missing.is_empty() {
@@ -96,6 +104,14 @@ fn is_sound(member: &Member<'_>) -> bool {
     fault.is_empty() || is_minor && !member.state.owes_file
 }
 
+/// Whether a voter outside the shard may still return. One whose pod runs another node cannot.
+fn may_regain_voters(topology: &Topology<'_>, voting: &Voting<'_>, shard: u16) -> bool {
+    let is_taken = |place| topology.members.values().any(|m| (m.pod.shard, m.pod.ordinal) == place);
+    let mut silent = topology.heard.values().filter(|node| node.shard != Some(shard));
+    silent.any(|node| !node.place.is_some_and(is_taken))
+        || voting.voters.has_arbiters() && voting.arbiters.len() < ARBITERS
+}
+
 fn outage<'t, 'a>(
     cluster: &ValidatedCluster,
     (topology, voting): (&'t Topology<'a>, &Voting<'_>),
@@ -122,19 +138,22 @@ fn outage<'t, 'a>(
         let is_complete = !one.is_lame() && one.state.has_copy != Some(false);
         (one.is_in(&set), is_complete, one.state.offset, one.state.keys)
     });
+    let may_regain_voters = may_regain_voters(topology, voting, shard);
     let silent = || topology.heard.values().filter(|node| node.shard == Some(shard));
     let in_set = silent().filter(|node| set.members.contains(&node.id.to_string()));
     let ordinals = in_set.filter_map(|node| Some(node.place?.1));
     let missing = ordinals.filter(|ordinal| members.iter().all(|one| one.pod.ordinal != *ordinal));
     let last_seen: Vec<_> = silent().map(|node| (&node.boot_id, node.offset)).collect();
     let state = (set.version, candidate.map(|one| &one.state.boot_id), last_seen);
+    let missing: Vec<_> = missing.map(|ordinal| pod_name(&cluster.name, shard, ordinal)).collect();
     Some(Outage {
         shard,
-        lacks_voters: in_sync > 0,
+        lacks_voters: in_sync > 0 && (may_regain_voters || !missing.is_empty()),
+        may_regain_voters,
         candidate,
         faulty: faulty.map(|one| one.pod.name.as_str()),
         fingerprint: format!("{shard}-{:016x}", fnv64(format!("{state:?}").as_bytes())),
-        missing: missing.map(|ordinal| pod_name(&cluster.name, shard, ordinal)).collect(),
+        missing,
     })
 }
 

@@ -9,6 +9,7 @@ mod certificate_policy;
 mod failing_api;
 mod fake_nodes;
 mod foreign_objects;
+mod kept_volumes;
 mod manual_reshard;
 mod memory_policy;
 mod operator;

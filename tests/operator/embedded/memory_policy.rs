@@ -18,7 +18,7 @@ const KEYS: usize = 600;
 const VALUE_BYTES: usize = 50_000;
 
 /// Every node, in the order of the shards.
-fn connect(api: &Api) -> Vec<Connection> {
+pub(crate) fn connect(api: &Api) -> Vec<Connection> {
     let secrets = all(api, &TypeId::new("", "secrets"));
     let secret = secrets.iter().find(|one| one["metadata"]["name"] == "cache-default-user");
     let password = unbase64(text(secret.unwrap(), &["data", "password"])).unwrap();

@@ -37,7 +37,7 @@ fn reconcile(world: &mut World) -> (Plan, Vec<String>) {
 }
 
 /// Returns the reasons of the Warning events.
-fn run(world: &mut World, count: usize) -> String {
+pub(crate) fn run(world: &mut World, count: usize) -> String {
     (0..count).flat_map(|_| reconcile(world).1).collect::<Vec<_>>().join(" ")
 }
 
@@ -59,14 +59,14 @@ fn sync(shards: u16, replicas: u8) -> Value {
     })
 }
 
-fn created(spec: Value) -> World {
+pub(crate) fn created(spec: Value) -> World {
     let mut world = World::new(spec);
     settle(&mut world);
     world.write();
     world
 }
 
-fn condition(world: &World, name: &str) -> String {
+pub(crate) fn condition(world: &World, name: &str) -> String {
     let found = world.agent.status.conditions.iter().find(|one| one.type_ == name);
     found.map(|one| format!("{} {}", one.status, one.reason)).unwrap_or_default()
 }
@@ -204,6 +204,10 @@ fn needing_every_copy_is_a_warning_and_failing_writes_are_explained() {
     assert_eq!(condition(&world, "Available"), "False TooFewCopies");
     world.spec["durability"]["minCopies"] = json!(1);
     run(&mut world, 10);
+    assert_eq!(condition(&world, "Available"), "True AllSlotsServed");
+    assert_eq!(condition(&world, "Durable"), "False SingleCopy");
+    world.pods.get_mut("cache-0-1").unwrap().broken = false;
+    run(&mut world, 10);
     assert_eq!(condition(&world, "Durable"), "True WritesDurable");
 }
 
@@ -255,7 +259,7 @@ fn a_member_that_is_lost_with_the_arbiters_is_abandoned_only_on_request() {
     assert_eq!(condition(&world, "Durable"), "False VotersUnreachable");
     accept_loss(&mut world);
     assert!(run(&mut world, 20).contains("NodeAbandoned"));
-    assert_eq!(condition(&world, "Durable"), "True WritesDurable");
+    assert_eq!(condition(&world, "Durable"), "False SingleCopy");
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod random;
 mod reshards;
 mod script;
 mod small_clusters;
+mod stalls;
 mod status;
 mod storage;
 mod tls;

@@ -1,0 +1,146 @@
+//! Real nodes return to their volumes, after a hibernation or under a new manifest.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use holdfast::local::api::Api;
+use holdfast_api_store::object::{items, text};
+use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
+use redis::Commands;
+use serde_json::{Value, json};
+
+use crate::memory_policy::connect;
+use crate::operator::Operator;
+use crate::{PATIENCE, all, clusters, kubernetes, until_ready, wish};
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn reason(api: &Api, kind: &str) -> String {
+    let cluster = all(api, &clusters()).remove(0);
+    let found = items(&cluster, &["status", "conditions"]).iter().find(|one| one["type"] == kind);
+    text(found.unwrap(), &["reason"]).to_owned()
+}
+
+fn delete(api: &Api, kind: &TypeId, name: &str) {
+    let target = Target::new(kind, "default", name);
+    let options = DeleteOptions { grace_seconds: Some(0), ..DeleteOptions::default() };
+    api.write(|store, at_ms| store.delete(&target, &options, &Context::new(at_ms, "test")))
+        .unwrap();
+}
+
+fn hibernating(spec: &Value) -> Value {
+    let mut spec = spec.clone();
+    spec["hibernate"] = json!(true);
+    spec
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_snapshot_may_outlast_the_grace_period_and_its_loss_is_reported() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let spec = json!({
+        "shards": 1, "replicasPerShard": 0,
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "snapshot"},
+    });
+    let pods = TypeId::new("", "pods");
+    let grace = || all(api, &pods)[0]["metadata"]["deletionGracePeriodSeconds"].as_u64();
+    wish(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    for (value, delay_us, lost) in
+        [("saved", "3000000", "NoLossRecorded"), ("killed", "600000000", "KeysLost")]
+    {
+        let mut node = connect(api).remove(0);
+        let () = node.set("key", value).unwrap();
+        redis::cmd("CONFIG").arg(&["SET", "rdb-key-save-delay", delay_us]).exec(&mut node).unwrap();
+        wish(api, "cache", hibernating(&spec));
+        until("the pod's deletion", || grace().is_some()).await;
+        assert_eq!(grace(), Some(3600));
+        if value == "killed" {
+            delete(api, &pods, "cache-0-0");
+        }
+        until("hibernation", || reason(api, "Hibernated") == "PodsStopped").await;
+        wish(api, "cache", spec.clone());
+        until_ready(api, || ()).await;
+        assert_eq!(connect(api)[0].get("key"), Ok("saved".to_owned()));
+        assert_eq!(reason(api, "DataLost"), lost);
+    }
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_durable_cluster_that_wakes_without_its_first_volume_is_stalled() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let spec = json!({"shards": 1, "storage": {"size": "1Gi"}, "durability": {"mode": "Sync"}});
+    wish(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    wish(api, "cache", hibernating(&spec));
+    until("hibernation", || reason(api, "Hibernated") == "PodsStopped").await;
+    delete(api, &TypeId::new("", "persistentvolumeclaims"), "data-cache-0-0");
+    wish(api, "cache", spec);
+    let reasons = || ["Stalled", "Durable"].map(|kind| reason(api, kind));
+    until("the stall", || reasons() == ["Blocked", "NoInSyncCopy"]).await;
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_manifest_merges_the_shards_on_retained_volumes() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let mut spec = json!({
+        "shards": 2, "replicasPerShard": 0,
+        "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+    });
+    wish(api, "cache", spec.clone());
+    until_ready(api, || ()).await;
+    for (mut node, key) in connect(api).into_iter().zip(["b", "a"]) {
+        let () = node.set(key, 1).unwrap();
+    }
+    delete(api, &clusters(), "cache");
+    until("the pods' end", || all(api, &TypeId::new("", "pods")).is_empty()).await;
+    (spec["shards"], spec["mode"]) = (json!(1), json!("Standalone"));
+    wish(api, "cache", spec);
+    until_ready(api, || ()).await;
+    assert_eq!(connect(api)[0].exists(&["a", "b"]), Ok(2));
+    kubernetes.stop(&folder).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sharded_manifest_over_several_databases_can_be_taken_back() {
+    let home = tempfile::tempdir().unwrap();
+    let (folder, kubernetes) = kubernetes(&home).await;
+    let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
+    let _operator = Operator::start(client, &Arc::default(), home.path()).await;
+    let spec = |mode: &str, shards: u16| {
+        json!({
+            "mode": mode, "shards": shards, "replicasPerShard": 0,
+            "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
+        })
+    };
+    let pods = || all(api, &TypeId::new("", "pods"));
+    let increment =
+        || redis::pipe().cmd("SELECT").arg(1).ignore().incr("a", 1).query(&mut connect(api)[0]);
+    wish(api, "cache", spec("Standalone", 1));
+    until_ready(api, || ()).await;
+    assert_eq!(increment(), Ok((1,)));
+    delete(api, &clusters(), "cache");
+    until("the pods' end", || pods().is_empty()).await;
+    wish(api, "cache", spec("Cluster", 2));
+    until("the crash", || pods().iter().any(|pod| pod.to_string().contains("CrashLoop"))).await;
+    wish(api, "cache", spec("Standalone", 1));
+    until_ready(api, || ()).await;
+    assert_eq!(increment(), Ok((2,)));
+    kubernetes.stop(&folder).await;
+}
