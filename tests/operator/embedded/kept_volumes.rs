@@ -1,15 +1,16 @@
 //! Real nodes return to their volumes, after a hibernation or under a new manifest.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use holdfast::local::api::Api;
 use holdfast_api_store::object::{items, text};
 use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
+use holdfast_node::config::{Config, secrets};
 use redis::Commands;
 use serde_json::{Value, json};
 
-use crate::memory_policy::connect;
+use crate::memory_policy::{connect, secret};
 use crate::operator::Operator;
 use crate::{PATIENCE, all, clusters, kubernetes, until_ready, wish};
 
@@ -32,6 +33,13 @@ fn delete(api: &Api, kind: &TypeId, name: &str) {
     let options = DeleteOptions { grace_seconds: Some(0), ..DeleteOptions::default() };
     api.write(|store, at_ms| store.delete(&target, &options, &Context::new(at_ms, "test")))
         .unwrap();
+}
+
+/// Only a peer may set a directive that the operator owns.
+fn peer_password(api: &Api) -> String {
+    let mut config = Config::default();
+    config.peer_secret = String::from_utf8(secret(api, "cache-internal", "control-password")).ok();
+    secrets::peer_password(&config, UNIX_EPOCH.elapsed().unwrap().as_millis() as i64).unwrap()
 }
 
 fn hibernating(spec: &Value) -> Value {
@@ -59,6 +67,7 @@ async fn the_last_snapshot_may_outlast_the_grace_period_and_its_loss_is_reported
     {
         let mut node = connect(api).remove(0);
         let () = node.set("key", value).unwrap();
+        redis::cmd("AUTH").arg(peer_password(api)).exec(&mut node).unwrap();
         redis::cmd("CONFIG").arg(&["SET", "rdb-key-save-delay", delay_us]).exec(&mut node).unwrap();
         wish(api, "cache", hibernating(&spec));
         until("the pod's deletion", || grace().is_some()).await;

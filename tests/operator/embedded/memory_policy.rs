@@ -19,9 +19,7 @@ const VALUE_BYTES: usize = 50_000;
 
 /// Every node, in the order of the shards.
 pub(crate) fn connect(api: &Api) -> Vec<Connection> {
-    let secrets = all(api, &TypeId::new("", "secrets"));
-    let secret = secrets.iter().find(|one| one["metadata"]["name"] == "cache-default-user");
-    let password = unbase64(text(secret.unwrap(), &["data", "password"])).unwrap();
+    let password = secret(api, "cache-default-user", "password");
     let open = |pod: Arc<serde_json::Value>| {
         let client = redis::Client::open((text(&pod, &["status", "podIP"]), 6379)).unwrap();
         let mut connection = client.get_connection().unwrap();
@@ -29,6 +27,12 @@ pub(crate) fn connect(api: &Api) -> Vec<Connection> {
         connection
     };
     all(api, &TypeId::new("", "pods")).into_iter().map(open).collect()
+}
+
+pub(crate) fn secret(api: &Api, name: &str, key: &str) -> Vec<u8> {
+    let secrets = all(api, &TypeId::new("", "secrets"));
+    let secret = secrets.iter().find(|one| one["metadata"]["name"] == name);
+    unbase64(text(secret.unwrap(), &["data", key])).unwrap()
 }
 
 /// The number of keys that each node serves. Every key must be served by exactly one.
