@@ -71,6 +71,10 @@ pub struct CommitReport {
     /// A restart would find the data in the append-only file.
     pub(crate) has_file: bool,
     pub(crate) is_damaged: bool,
+    /// Where the log in the files ended at startup, if they record that.
+    pub(crate) loaded_end: Option<u64>,
+    /// The end of the last committed write of this term. The files omit what changes no data.
+    pub(crate) last_write: u64,
     pub(crate) needs_full_sync: bool,
     pub(crate) replicas: Vec<(Member, Progress)>,
 }
@@ -146,7 +150,7 @@ impl Commit {
         let (RoleChange::Primary { reign } | RoleChange::ReplicaOf { reign, .. }) = role;
         self.is_replica = matches!(role, RoleChange::ReplicaOf { .. });
         if std::mem::replace(&mut self.term, *reign) != *reign {
-            (self.offset, self.needs_full_sync) = (0, false);
+            (self.offset, self.report.last_write, self.needs_full_sync) = (0, 0, false);
             self.replicas.clear();
         }
     }
@@ -180,6 +184,23 @@ impl Commit {
     /// The files lack data that was once fsynced. Report this before [`crate::Event::Booted`].
     pub fn note_damage(&mut self) {
         self.report.is_damaged = true;
+    }
+
+    /// The log in the files ends at this offset. Report this before [`crate::Event::Booted`].
+    pub fn note_loaded(&mut self, end: u64) {
+        self.report.loaded_end = Some(end);
+    }
+
+    /// A write that ends at this offset is committed. The next regular report carries it.
+    pub fn note_committed_write(&mut self, end: u64) {
+        if end <= self.offset {
+            self.report.last_write = self.report.last_write.max(end);
+        }
+    }
+
+    /// False on a primary whose data may be older than that of the replica that asks for it.
+    pub fn may_send_full_sync(&self) -> bool {
+        !self.applies() || self.is_confirmed()
     }
 
     /// True once a restart could no longer take a damaged copy for a member.

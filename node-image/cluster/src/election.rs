@@ -158,7 +158,7 @@ impl Node {
             return "cluster-replica-no-failover is set";
         }
         if self.is_member() {
-            return "";
+            return if self.has_shorter_log() { "another in-sync copy is ahead" } else { "" };
         }
         if self.copy().is_none() {
             let stands = self.config.is(Mutant::StandsWithoutCopy);

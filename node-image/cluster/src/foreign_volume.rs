@@ -51,7 +51,9 @@ impl Node {
         let Some(ours) = self.config.cluster_id.filter(|ours| *ours != former) else {
             return Err(format!("ERR this node's volume does not belong to cluster {former}"));
         };
-        self.cluster = Some(ours);
+        if self.cluster.replace(ours) != Some(ours) {
+            self.forget_commit_points();
+        }
         self.save = true;
         Ok(Reply::Ok)
     }

@@ -10,6 +10,7 @@
 //!
 //! - `agreement.rs` agrees on the next record, and spreads it.
 //! - `membership.rs` decides who joins and leaves the set, and who may be elected.
+//! - `rollback.rs` checks that a restarted member still has what it acknowledged.
 //! - `slots.rs` keeps slot ownership and the record consistent, also during a migration.
 //! - `commit.rs`, on the data side, commits what every member has on disk.
 //!
@@ -18,6 +19,7 @@
 mod agreement;
 mod commands;
 mod membership;
+mod rollback;
 mod slots;
 
 use std::collections::BTreeMap;
@@ -44,6 +46,7 @@ const SUCCESSOR_MS: u64 = 1000;
 pub(crate) struct InSync {
     agreement: agreement::Agreement,
     membership: membership::Membership,
+    rollback: rollback::Rollback,
     slots: slots::SlotState,
     /// The shard whose data this node holds, and the ID of that copy.
     copy: Option<(ShardId, u64)>,
@@ -67,17 +70,20 @@ impl InSync {
             let _ = write!(text, " copy:{shard} {copy}");
         }
         self.agreement.print(text);
+        self.rollback.print(text);
     }
 
     /// Reads a variable of nodes.conf; false when it is about something else.
     pub(crate) fn read(&mut self, name: &str, value: &str) -> Result<bool, &'static str> {
         const REASON: &str = "invalid in-sync record";
-        let Some((kind @ ("copy" | "inSync"), shard)) = name.split_once(':') else {
+        let Some((kind @ ("copy" | "committed" | "inSync"), shard)) = name.split_once(':') else {
             return Ok(false);
         };
         let shard = shard.parse().map_err(|_| REASON)?;
         if kind == "copy" {
             self.copy = Some((shard, value.parse().map_err(|_| REASON)?));
+        } else if kind == "committed" {
+            self.rollback.read(shard, value).ok_or(REASON)?;
         } else {
             self.agreement.store(shard, value.parse().map_err(|_| REASON)?);
         }
@@ -119,6 +125,7 @@ impl Node {
             return;
         }
         self.follow_recorded_primary();
+        self.step_rollback_check();
         self.in_sync.is_confirmed &= self.is_primary() && self.is_member();
         self.maintain_copy();
         if self.record().is_none() && self.may_begin_records() && !self.reports_obstacle() {
@@ -128,6 +135,7 @@ impl Node {
         self.choose_joiners();
         self.step_agreement();
         self.step_recorded_slots();
+        self.step_commit_points();
         self.spread_record();
     }
 
@@ -173,6 +181,7 @@ impl Node {
             witnesses: self.desired_witnesses(&[]),
             ..slots
         };
+        self.learn_commit_point(self.shard, (record.version, 0));
         self.learn_record(self.shard, record);
         self.confirm();
     }
@@ -182,7 +191,8 @@ impl Node {
         let record = self.record().filter(|_| self.is_member() && self.disk_failed.is_none())?;
         if !self.in_sync.is_confirmed {
             let may = if self.is_primary() { self.may_take_record(record) } else { self.has_won() };
-            return may.then(|| Record { primary: self.id, ..record.clone() });
+            return (may && self.may_trust_own_log())
+                .then(|| Record { primary: self.id, ..record.clone() });
         }
         let mut next = self.with_own_slots(record);
         next.members = self.desired_members(record);
@@ -204,6 +214,7 @@ impl Node {
 
     /// A record that this node proposed is now agreed.
     fn confirm(&mut self) {
+        self.end_rollback_check();
         let is_active = self.record().is_some();
         if !std::mem::replace(&mut self.in_sync.is_confirmed, is_active) && self.is_primary() {
             self.adopt_recorded_slots(false);

@@ -87,7 +87,7 @@ pub enum Mutant {
     NeedsLostWitnesses,
     /// Keeps its witnesses when the voters change.
     KeepsOldWitnesses,
-    /// Keeps its copy ID after it restarts without its data.
+    /// Stays a member after it restarts without its data, or with older data.
     StaysMemberWithoutData,
     /// Takes a full sync while it has a copy ID.
     ResyncsAsMember,

@@ -11,7 +11,7 @@
 //! The cluster id identifies the cluster that the volume belongs to (`foreign_volume.rs`). The
 //! edition increases with each saved text, which tells the newer of two copies. With arbiters there
 //! is a variable `voters`, and their addresses end in `,arbiter=yes`. Durable mode adds
-//! `copy:<shard>` and, for each shard, `inSync:<shard>` (`in_sync.rs`).
+//! `copy:<shard>` and, for each shard, `inSync:<shard>` and `committed:<shard>` (`in_sync.rs`).
 //!
 //! Volatile fields (timestamps, PFAIL flags, link states) are written as constants. Equal state
 //! then gives equal text, and redundant writes can be skipped. Unknown fields are ignored. A

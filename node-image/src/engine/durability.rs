@@ -19,6 +19,7 @@ use holdfast_cluster::{Millis, RoleChange};
 use holdfast_wire::bus::in_sync::Member;
 
 use crate::base::durable;
+use crate::base::effect_log::EntryKind;
 use crate::disk::{TRUNCATED_MARK, snapshot_path};
 use crate::engine::core::Core;
 use crate::engine::dispatch::write_lease;
@@ -42,8 +43,8 @@ pub(crate) struct Durability {
     is_failing: bool,
     /// A switchover waits until the log is committed.
     is_draining: bool,
-    /// The end offset and time of each turn whose writes are not committed.
-    uncommitted: VecDeque<(u64, Instant)>,
+    /// For each turn with uncommitted writes: its end offset, that of its last write, and its time.
+    uncommitted: VecDeque<(u64, u64, Instant)>,
     /// Up to here, only entries that change no data are uncommitted.
     unchanged_until: u64,
     /// This node was replaced, and still has writes that its successor may lack.
@@ -119,12 +120,24 @@ pub(crate) fn check_files(core: &mut Core) -> std::io::Result<()> {
     Ok(())
 }
 
+/// After loading: reports where the log ends. `has_offset` is false if no file recorded that, which
+/// proves nothing where the base has no header, or is from another server.
+pub(crate) fn on_loaded(core: &mut Core, has_offset: bool) {
+    if has_offset || core.store.is_empty() && !persistence::names(&core.config).plain_base {
+        core.durability.commit.note_loaded(core.log.end());
+    }
+    replication::report(core);
+}
+
 /// Applies a role change. A successor may lack what this node has not committed.
 pub(crate) fn on_role(core: &mut Core, role: &RoleChange) {
     let is_replica = matches!(role, RoleChange::ReplicaOf { .. });
     if is_replica && core.durability.committed() < core.log.end() {
         held_output::abandon(core);
         core.durability.has_lost_tail = true;
+    }
+    if is_replica && !core.durability.commit.may_send_full_sync() {
+        replication::feed::close_all(core);
     }
     let state = &mut core.durability;
     state.commit.set_role(role);
@@ -170,7 +183,9 @@ pub(crate) fn begin_turn(core: &mut Core, has_lease: bool) -> bool {
 pub(crate) fn end_turn(core: &mut Core) {
     if core.durability.applies() {
         if dependencies::note_writes(core) {
-            core.durability.uncommitted.push_back((core.log.end(), Instant::now()));
+            let last = core.log.turn().iter().rfind(|entry| entry.kind == EntryKind::Effect);
+            let write_end = last.map_or(0, |entry| entry.range.end);
+            core.durability.uncommitted.push_back((core.log.end(), write_end, Instant::now()));
         }
         advance(core);
         if core.durability.commit.is_confirmed() && core.durability.uncommitted.is_empty() {
@@ -193,7 +208,8 @@ pub(crate) fn advance(core: &mut Core) {
     let (now, log) = (Millis(core.shared.clock.now_ms()), LogState { end: core.log.end(), synced });
     let Durability { commit, uncommitted, .. } = &mut core.durability;
     let is_news = commit.advance(now, log, &acks);
-    while let Some((_, began)) = uncommitted.pop_front_if(|(end, _)| *end <= commit.offset()) {
+    while let Some((_, write_end, began)) = uncommitted.pop_front_if(|it| it.0 <= commit.offset()) {
+        commit.note_committed_write(write_end);
         core.shared.stats.commit_seconds.observe(began.elapsed());
     }
     if is_news {

@@ -210,6 +210,56 @@ fn a_primary_whose_file_was_truncated_yields_to_its_replica() {
     eventually("the mark is gone", || !file.with_file_name("truncated").exists());
 }
 
+/// Commits one more write, kills both nodes, and puts the primary's earlier files back.
+fn roll_back(primary: &mut Server, replica: &mut Server, before_kill: impl Fn()) {
+    let files = ["nodes.conf", "nodes.conf.journal", "appendonlydir/appendonly.aof.1.incr.aof"];
+    let files = files.map(|name| primary.dir.join(name)).map(|it| (std::fs::read(&it), it));
+    assert_eq!(primary.ask(&format!("SET new {}", "1".repeat(100_000))), "OK");
+    before_kill();
+    replica.signal("STOP");
+    primary.kill();
+    replica.kill();
+    files.into_iter().for_each(|(bytes, path)| std::fs::write(path, bytes.unwrap()).unwrap());
+    primary.restart();
+}
+
+#[test]
+fn a_rolled_back_primary_yields_to_the_copy_with_the_last_write() {
+    let (mut cluster, _arbiters) = shard(&[]);
+    let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    roll_back(primary, replica, || ());
+    replica.restart();
+    await_copies(replica, "2");
+    assert_eq!([replica.ask("DBSIZE"), primary.ask("DBSIZE")], ["2"; 2]);
+}
+
+#[test]
+fn restarted_voters_reveal_a_rollback_while_the_other_copy_is_away() {
+    let (mut cluster, mut arbiters) = shard(&[]);
+    let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    let has_saved = |node: &Server| {
+        let text = std::fs::read_to_string(node.dir.join("nodes.conf")).unwrap();
+        let point = text.split(' ').skip_while(|word| !word.starts_with("committed:")).nth(1);
+        point.and_then(|point| point.rsplit(',').next()?.parse().ok()) > Some(100_000)
+    };
+    roll_back(primary, replica, || {
+        eventually("the commit point is saved", || arbiters.nodes.iter().all(has_saved));
+        arbiters.nodes.iter().for_each(|node| node.signal("STOP"));
+    });
+    for node in &mut arbiters.nodes {
+        node.kill();
+        node.launch();
+    }
+    eventually("it notices", || primary.log().contains("they were rolled back"));
+    assert!(!primary.state().durability.unwrap().is_member);
+    assert!(send(primary, "GET new").read().unwrap().starts_with("-CLUSTERDOWN"));
+    assert_eq!(primary.control().text("HOLDFAST ACCEPT-LOSS"), "OK");
+    eventually("it serves", || primary.ask("SET later 1") == "OK");
+    primary.kill();
+    primary.restart();
+    eventually("the old commit point is void", || primary.ask("GET later") == "1");
+}
+
 #[test]
 fn the_mode_switches_on_and_off_under_writes_a_migration_and_a_switchover() {
     let cluster = Cluster::create(3, 1, &AOF);

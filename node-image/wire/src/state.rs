@@ -45,8 +45,8 @@ pub struct NodeState {
     pub primary_id: String,
     /// True when the link to the primary is up and the first full sync is complete.
     pub link_up: bool,
-    /// For a replica: whether it has a copy of its shard's data, however old. None from a primary,
-    /// and from nodes that do not report it.
+    /// For a replica: whether it has a copy of its shard's data, however old. True from a primary
+    /// that has lost nodes.conf, until it gets slots. None from other primaries and older nodes.
     pub has_copy: Option<bool>,
     /// For a replica with a copy: whether it was up to date at any time since the process started.
     /// A copy only loaded from disk may lack writes that the primary's files have.

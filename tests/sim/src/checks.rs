@@ -177,6 +177,11 @@ impl Checks {
         Ok(())
     }
 
+    /// The host's nodes.conf was replaced by an older one.
+    pub(crate) fn forget_disk(&mut self, host: HostId) {
+        self.disk.remove(&host);
+    }
+
     /// Restarts the overlap timers during a partition that follows a TAKEOVER. The shard then has a
     /// vote on both sides, so each may find a majority. That time does not count toward the bound.
     pub fn excuse_overlap(&mut self, now: u64) {

@@ -6,6 +6,7 @@
 pub(crate) mod checks;
 mod history;
 mod migration;
+mod rollback;
 pub(crate) mod server;
 
 use holdfast_cluster::mutant::Mutant;
@@ -53,6 +54,27 @@ pub fn simulate_durable(
     mutant: Option<Mutant>,
     verbose: bool,
 ) -> Result<Coverage, Failure> {
+    simulate(seed, mutant, verbose, false)
+}
+
+/// The same, where each stage rolls a volume back.
+///
+/// # Errors
+/// The first invariant that was violated.
+pub fn simulate_rollback(
+    seed: u64,
+    mutant: Option<Mutant>,
+    verbose: bool,
+) -> Result<Coverage, Failure> {
+    simulate(seed, mutant, verbose, true)
+}
+
+fn simulate(
+    seed: u64,
+    mutant: Option<Mutant>,
+    verbose: bool,
+    rolls_back: bool,
+) -> Result<Coverage, Failure> {
     let mut dice = SimRng::new(seed);
     let primaries = *dice.one_of(&[1, 1, 2, 2, 3, 3, 3, 4]).unwrap_or(&3);
     let copies = if primaries < 4 && dice.percent(30) { 3 } else { 2 };
@@ -74,7 +96,7 @@ pub fn simulate_durable(
     world.clock_steps_ms = *world.dice.one_of(&[0, 3_600_000]).unwrap_or(&0);
     // Primaries take epochs without a vote.
     world.checks.moving = u16::MAX;
-    let result = run(&mut world, &shape).or_else(|error| {
+    let result = run(&mut world, &shape, rolls_back).or_else(|error| {
         let is_safety = error.starts_with(['D', 'S', 'M']) || error.starts_with("C1");
         if is_safety || !checks::has_lost_last_copy(&world) {
             return Err(error);
@@ -110,7 +132,7 @@ pub(crate) fn on_ready(world: &mut World, host: HostId, ready: &Ready) -> Result
     }
 }
 
-fn run(world: &mut World, shape: &Shape) -> Result<(), String> {
+fn run(world: &mut World, shape: &Shape, rolls_back: bool) -> Result<(), String> {
     scenario::form(world, shape)?;
     let mut operator = Operator { arbiters: Vec::new(), lasts_ms_max: 0 };
     if shape.primaries < 3 {
@@ -121,6 +143,7 @@ fn run(world: &mut World, shape: &Shape) -> Result<(), String> {
     operator.lasts_ms_max = FAULTS_MS;
     for _ in 0..STAGES {
         match world.dice.index(16) {
+            _ if rolls_back => rollback::roll_back(world)?,
             0..5 => random_faults(world)?,
             5 => restart_shard(world)?,
             6..9 => migrate_and_strike(world, !operator.arbiters.is_empty())?,

@@ -30,6 +30,6 @@ pub mod world;
 #[doc(hidden)]
 pub use compat::*;
 pub use coverage::Coverage;
-pub use durable::simulate_durable;
+pub use durable::{simulate_durable, simulate_rollback};
 pub use scenario::{Failure, simulate};
 pub use small_cluster::simulate_small;

@@ -7,7 +7,9 @@ use std::time::Instant;
 
 use clap::Parser;
 use holdfast_cluster::mutant::Mutant;
-use holdfast_sim::{Coverage, Failure, simulate, simulate_durable, simulate_small};
+use holdfast_sim::{
+    Coverage, Failure, simulate, simulate_durable, simulate_rollback, simulate_small,
+};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -27,6 +29,9 @@ struct Args {
     /// Simulate durable mode.
     #[arg(long, conflicts_with = "small")]
     durable: bool,
+    /// In durable mode, roll volumes back.
+    #[arg(long, requires = "durable")]
+    rollback: bool,
     /// Form clusters of these sizes, and measure their bus traffic and a failover.
     #[arg(long, num_args = 1.., value_parser = clap::value_parser!(u16).range(6..=2000))]
     nodes: Vec<u16>,
@@ -63,11 +68,18 @@ const SCENARIOS: [Scenario; 3] = [
     },
 ];
 
+const ROLLBACK: Scenario = Scenario {
+    simulate: simulate_rollback,
+    corpus: "",
+    mutants: &[Mutant::StaysMemberWithoutData],
+};
+
 fn main() -> ExitCode {
     let args = Args::parse();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = if args.jobs == 0 { cores } else { args.jobs };
-    let chosen = [SCENARIOS[if args.durable { 2 } else { usize::from(args.small) }]];
+    let chosen = SCENARIOS[if args.durable { 2 } else { usize::from(args.small) }];
+    let chosen = [if args.rollback { ROLLBACK } else { chosen }];
     let scenarios = if args.durable || args.small { &chosen[..] } else { &SCENARIOS };
     let passed = match (args.seed, args.mutants) {
         _ if !args.nodes.is_empty() => args.nodes.iter().all(|nodes| measure(*nodes)),

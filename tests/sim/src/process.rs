@@ -100,6 +100,9 @@ impl World {
         }
         let (has_data_mark, keys, life) = (place.has_data_mark, place.keys, place.life);
         self.give(host, life, Event::Tick)?;
+        if self.durable.is_simulated {
+            crate::durable::server::on_loaded(self, host)?;
+        }
         self.give(host, life, Event::Booted { has_data_mark, keys })?;
         let place = &mut self.hosts[host];
         place.booted = true;

@@ -104,6 +104,13 @@ impl Agreement {
         self.register(shard)?.accepted.as_ref().map(|(_, record)| record)
     }
 
+    /// Sends the register to the members and witnesses again, until each has answered.
+    pub(super) fn inform_acceptors(&mut self, shard: ShardId) {
+        let Some(stored) = self.registers.get(&shard) else { return };
+        let record = &stored.register.record;
+        self.informed.retain(|id| record.member(*id).is_none() && !record.witnesses.contains(id));
+    }
+
     /// True if no proposal for the shard's next record is known.
     pub(super) fn is_idle(&self, shard: ShardId) -> bool {
         self.proposed(shard).is_none()
@@ -164,7 +171,7 @@ impl Node {
     }
 
     pub(crate) fn in_sync_packet(&mut self, link: LinkId, frame: &[u8]) {
-        let Ok(packet) = in_sync::decode(frame) else {
+        let Ok((packet, extent)) = in_sync::decode_with_extent(frame) else {
             self.counters.malformed += 1;
             return;
         };
@@ -183,6 +190,7 @@ impl Node {
                 self.in_sync.membership.on_packet(&packet);
             }
         }
+        self.on_log_extent(&packet, extent);
         if !packet.is_reply {
             self.send_register(*shard, &[link], true);
         }
@@ -301,7 +309,7 @@ impl Node {
             && self.primary.map_or(!self.is_member(), |id| {
                 self.peers.get(&id).is_none_or(|peer| peer.failed() || peer.lame || peer.is_replica)
             });
-        let resigns = self.resigns();
+        let (resigns, asked_about_log) = (self.resigns(), self.asked_about_log());
         let is_large = self.has_many_peers();
         let is_new = |one: &Proposal| self.now.since(one.since) < REPEAT_MS;
         let spares_witnesses = is_large
@@ -318,6 +326,7 @@ impl Node {
             let is_asked = agreement.proposal.as_ref().is_some_and(|one| !one.votes.contains(&id));
             let is_due = is_acceptor && (is_asked || lacks_primary)
                 || is_member && resigns
+                || asked_about_log.contains(&id)
                 || announces
                     && !agreement.informed.contains(&id)
                     && (announces_widely || sources.contains(&id) || !self.is_outsider(id, record));
@@ -335,7 +344,7 @@ impl Node {
         let Some(register) = agreement.register(shard).filter(|_| is_due).cloned() else { return };
         let resigns = shard == self.shard && self.resigns();
         let packet = Packet { sender: self.id, shard, is_reply, resigns, register };
-        let frame: Arc<[u8]> = in_sync::encode(&packet).into();
+        let frame: Arc<[u8]> = in_sync::encode_with_extent(&packet, self.log_extent(shard)).into();
         let waits = !(is_reply && self.config.is(Mutant::AcceptsBeforePersist));
         let after = Some(agreement.saved_by).filter(|ticket| *ticket > self.durable && waits);
         let sends = links.iter().map(|link| Send { link: *link, frame: Arc::clone(&frame), after });

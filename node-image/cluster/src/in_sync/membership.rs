@@ -58,12 +58,13 @@ impl Node {
     pub(crate) fn is_member(&self) -> bool {
         let listed = self.record().and_then(|record| record.member(self.id));
         let is_ours = |member: Member| self.in_sync.copy == Some((self.shard, member.copy));
-        self.in_sync.is_loaded && listed.is_some_and(is_ours)
+        self.in_sync.is_loaded && listed.is_some_and(is_ours) && !self.is_rolled_back()
     }
 
     /// The data is loaded. `is_damaged` means that some or all of it was missing.
     pub(crate) fn on_data_loaded(&mut self, is_damaged: bool) {
         self.in_sync.is_loaded = true;
+        self.begin_rollback_check();
         if is_damaged && !self.config.is(Mutant::StaysMemberWithoutData) {
             self.discard_copy();
         }
@@ -103,7 +104,8 @@ impl Node {
     pub(super) fn resigns(&self) -> bool {
         let Some(record) = self.record().filter(|_| self.in_sync.is_loaded) else { return false };
         let is_asked = self.wants_to_leave() && self.primary == Some(record.primary);
-        record.member(self.id).is_some() && (is_asked || !self.is_member())
+        let yields = self.is_primary() && self.has_shorter_log();
+        record.member(self.id).is_some() && (is_asked || yields || !self.is_member())
     }
 
     /// True if durable mode is on and that node cannot serve as this shard's primary.

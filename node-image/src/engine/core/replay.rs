@@ -50,7 +50,12 @@ impl Core {
         if !was_in_multi {
             self.persistence.transaction_start = self.log.end();
         }
-        let counts = self.changes != before || was_in_multi || in_multi(self);
+        // The file of an in-sync copy must reach every committed write, even one without effect.
+        let is_write = || self.commands.find_request(args).is_some_and(|it| it.is_write());
+        let counts = self.changes != before
+            || was_in_multi
+            || in_multi(self)
+            || self.config.is_durable() && is_write();
         let kind = if counts { EntryKind::Effect } else { EntryKind::Filler };
         self.log.append_raw(kind, db, slot?, raw);
         Ok(())

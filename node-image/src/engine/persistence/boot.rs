@@ -107,6 +107,7 @@ pub fn load(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) -> Result<(), Boot
     let stream_db = core.clients.get(core.loader_client).map_or(0, |loader| loader.db);
     replication::resume::resume(core, end, stream_db);
     log_left_out(core);
+    durability::on_loaded(core, end.is_some());
     finish(core, manifest, found, end.is_some_and(|end| end.is_orderly))
 }
 

@@ -221,9 +221,10 @@ pub fn cancel_snapshots(core: &mut Core) -> bool {
     !runs.is_empty()
 }
 
-/// Starts snapshots for waiting replicas, unless a replicated transaction is only partly received.
+/// Starts snapshots for waiting replicas, unless a replicated transaction is only partly received,
+/// or this node's data may turn out to be outdated.
 pub(super) fn begin_waiting(core: &mut Core) {
-    if persistence::is_inside_transaction(core) {
+    if persistence::is_inside_transaction(core) || !core.durability.commit.may_send_full_sync() {
         return;
     }
     features::refuse_waiting(core);

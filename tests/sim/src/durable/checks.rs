@@ -23,6 +23,8 @@ pub(super) struct Records {
     copies: BTreeMap<HostId, u64>,
     /// The copy IDs whose data a fault has destroyed.
     lost: BTreeSet<u64>,
+    /// The host that may be listed as a member without its data, until the shard has recovered.
+    rolled_back: Option<HostId>,
 }
 
 fn variable<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
@@ -38,7 +40,8 @@ pub(super) fn saved(world: &mut World, host: HostId, text: &str) -> Result<(), S
     let (seen, place) = (&mut world.durable.records, &world.hosts[host]);
     let copy = copy_in(text).unwrap_or(0);
     let discarded = seen.copies.insert(host, copy).filter(|old| *old != copy);
-    let discarded = discarded.filter(|old| !seen.lost.contains(old));
+    let discarded =
+        discarded.filter(|old| !seen.lost.contains(old) && seen.rolled_back != Some(host));
     for (shard, record) in place.node.iter().flat_map(holdfast_cluster::Node::records) {
         let version = record.version;
         if **seen.agreed.entry((shard, version)).or_insert_with(|| record.clone().into()) != *record
@@ -137,7 +140,8 @@ fn holder(world: &World, member: Member) -> Option<HostId> {
     let seen = &world.durable.records;
     let host = world.hosts.iter().position(|host| host.id == member.node)?;
     // A node that has started again must have noticed the loss itself.
-    let is_lost = seen.lost.contains(&member.copy) && world.hosts[host].node.is_none();
+    let is_lost = seen.lost.contains(&member.copy) && world.hosts[host].node.is_none()
+        || seen.rolled_back == Some(host);
     (!is_lost && seen.copies.get(&host) == Some(&member.copy)).then_some(host)
 }
 
@@ -165,6 +169,10 @@ pub(super) fn may_lose_data(world: &World, host: HostId) -> bool {
             .any(|member| holder(world, *member).is_some_and(|other| other != host))
     };
     world.durable.is_promised && world.durable.records.newest.values().all(has_other)
+}
+
+pub(super) fn note_rollback(world: &mut World, host: Option<HostId>) {
+    world.durable.records.rolled_back = host;
 }
 
 pub(super) fn note_loss(world: &mut World, host: HostId) {

@@ -71,6 +71,20 @@ pub(crate) fn on_crash(world: &mut World, host: HostId, keeps_data: bool) {
     (place.has_data_mark, place.keys) = (lacks_file, u64::from(log != 0));
 }
 
+/// The process has loaded its file.
+pub(crate) fn on_loaded(world: &mut World, host: HostId) -> Result<(), String> {
+    let place = &mut world.hosts[host];
+    place.offset = world.durable.history.offset(place.server.log);
+    place.server.commit.note_loaded(place.offset);
+    report(world, host)
+}
+
+fn report(world: &mut World, host: HostId) -> Result<(), String> {
+    let commit = world.hosts[host].server.commit.report().clone();
+    let facts = ReplicationFacts { commit, ..replication::facts(world, host) };
+    world.give(host, world.hosts[host].life, Event::Replication(facts))
+}
+
 /// One round of every running host.
 pub(crate) fn round(world: &mut World) -> Result<(), String> {
     for host in 0..world.hosts.len() {
@@ -145,13 +159,14 @@ fn replicate(world: &mut World, host: HostId, primary: Option<HostId>) {
     let flows = |from: &HostId| world.hosts[*from].runs(now) && world.network.reaches(host, *from);
     let Some(primary) = primary.filter(flows).filter(|_| world.dice.percent(80)) else { return };
     let (source, source_id) = (world.hosts[primary].server.log, world.hosts[primary].id);
+    let sends_full_sync = world.hosts[primary].server.commit.may_send_full_sync();
     let (history, place) = (&world.durable.history, &mut world.hosts[host]);
     let server = &mut place.server;
     if server.link.is_none() {
         let may_continue = !server.is_empty && history.continues(source, server.log);
         if may_continue && world.dice.percent(95) {
             server.commit.resume_stream();
-        } else if server.commit.begin_full_sync() {
+        } else if sends_full_sync && server.commit.begin_full_sync() {
             server.sync_ends = Some(now + world.dice.between(20, 400));
         } else {
             return;
@@ -188,6 +203,7 @@ fn commit(world: &mut World, host: HostId) -> Result<(), String> {
     (place.offset, place.keys) = (log.end, u64::from(log.end > 0));
     server.replies.retain(|_| durable.is_promised);
     let committed = server.commit.offset();
+    server.commit.note_committed_write(committed);
     for reply in server.replies.extract_if(.., |reply| reply.offset <= committed) {
         durable.history.deliver(host, reply, world.config.min_copies)?;
         durable.served_at[host] = world.now;
@@ -196,7 +212,5 @@ fn commit(world: &mut World, host: HostId) -> Result<(), String> {
     if !is_news && world.now % 200 >= ROUND_MS {
         return Ok(());
     }
-    let (life, commit) = (place.life, server.commit.report().clone());
-    let facts = ReplicationFacts { commit, ..replication::facts(world, host) };
-    world.give(host, life, Event::Replication(facts))
+    report(world, host)
 }
