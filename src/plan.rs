@@ -28,6 +28,7 @@ pub(crate) mod mode;
 mod mounts;
 mod objects;
 mod open_slots;
+mod orphaned_data;
 pub(crate) mod passwords;
 mod persistence;
 mod presence;

@@ -49,6 +49,7 @@ fn irregular(observed: &Observed) -> SlotSet {
     let states = observed.pods.iter().filter_map(|pod| pod.view.state());
     let states: BTreeMap<&str, &NodeState> = states
         .filter(|state| cluster_id == Some(&state.cluster_id) && state.boot != BootState::Loading)
+        .filter(|state| !state.has_orphaned_data())
         .map(|state| (state.node_id.as_str(), state))
         .collect();
     let (mut irregular, mut claimed) = (SlotSet::new(), SlotSet::new());

@@ -13,7 +13,7 @@ use super::durability::ENDS_GUARANTEE;
 use super::step::Step;
 use super::topology::Member;
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, orphaned_data};
 use crate::api::DataLossPolicy;
 
 /// The slots of a shard in an even split, as one contiguous range.
@@ -40,8 +40,8 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         );
         return;
     }
-    let is_birth =
-        !context.observed.carried.formed && members.iter().all(|member| member.state.keys == 0);
+    let is_birth = !context.observed.carried.formed
+        && members.iter().all(|member| member.state.keys == 0 && !member.state.has_orphaned_data());
     // A slot owner that does not respond will be failed over or will return. Until then it is
     // unknown which slots are really lost.
     if topology.heard.values().any(|heard| !heard.slots.is_empty()) {
@@ -50,19 +50,19 @@ pub(super) fn hand_out_slots(context: &Context<'_>, plan: &mut Plan) {
         return;
     }
     if !is_birth && context.cluster.data_loss_policy == DataLossPolicy::Block {
-        plan.wait(
-            WaitingFor::LostSlots,
-            &context.cluster.name,
-            format!(
-                "{} slots have no owner; to reassign them empty, set spec.dataLossPolicy to \
+        let message = format!(
+            "{} slots have no owner; to reassign them empty, set spec.dataLossPolicy to \
              ReassignEmpty",
-                unowned.len()
-            ),
+            unowned.len()
         );
-        return;
+        let message = orphaned_data::holder(topology, None).map_or(message, orphaned_data::advice);
+        return plan.wait(WaitingFor::LostSlots, &context.cluster.name, message);
     }
     if !is_birth && !context.cluster.durability.reported.since.is_empty() {
         return plan.wait(WaitingFor::Durability, &context.cluster.name, ENDS_GUARANTEE.to_owned());
+    }
+    if orphaned_data::assign(topology, &unowned, plan) {
+        return;
     }
     let leaders = choose_leaders(context);
     for (shard, leader) in &leaders {

@@ -20,7 +20,7 @@ use super::liveness::{Liveness, liveness_of, replaced};
 use super::step::{FailoverMode, Proof, Step};
 use super::topology::{Member, ReportedNode, Topology};
 use super::waiting::WaitingFor;
-use super::{Context, Plan};
+use super::{Context, Plan, orphaned_data};
 use crate::api::{DataLossPolicy, QuorumLoss};
 use crate::resources::{pod_name, shard_name};
 use holdfast_wire::id::NodeId;
@@ -321,10 +321,22 @@ fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str
             && (heard.primary_id == Some(down.id)
                 || heard.slots.is_empty() && heard.shard.is_some() && heard.shard == down.shard)
     });
-    if context.cluster.data_loss_policy == DataLossPolicy::Block {
+    let holder = orphaned_data::holder(topology, down.shard);
+    if let Some((holder, empty)) = holder.zip(topology.replicas_of(down.id).next()) {
+        let (holder, empty) = (&holder.pod.name, &empty.pod.name);
+        let message = format!(
+            "{holder} has the last copy but has lost nodes.conf; to go on with it, delete the claim \
+             and the pod of the empty replica {empty}"
+        );
+        plan.wait(WaitingFor::LostSlots, about, message);
+    } else if context.cluster.data_loss_policy == DataLossPolicy::Block {
         let message = "every known copy of its slots is lost; to reassign them empty, set \
              spec.dataLossPolicy to ReassignEmpty";
-        plan.wait(WaitingFor::LostSlots, about, message.to_owned());
+        plan.wait(
+            WaitingFor::LostSlots,
+            about,
+            holder.map_or(message.into(), orphaned_data::advice),
+        );
     } else if others.any(|heard| !is_proven_gone(context, heard)) {
         let message = "the slots will be reassigned empty once every node that may hold a copy is \
                        confirmed gone";
@@ -441,6 +453,7 @@ fn reassign_empty(
     let members = topology.shard_members(lame.pod.shard);
     let successor = members.iter().find(|member| {
         member.id != down.id
+            && orphaned_data::holder(topology, down.shard).is_none()
             && member.is_ready()
             && member.slots.is_empty()
             && member.state.keys == 0

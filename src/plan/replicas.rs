@@ -2,7 +2,8 @@
 //!
 //! Scaling down never removes the primary or the last synced copy. A primary in a pod that is to be
 //! removed switches over first. A node that restarted empty is treated as a new replica. A node
-//! that holds keys or slots of its own is never made a replica.
+//! that holds keys or slots of its own is never made a replica. Keys that have lost their nodes.conf
+//! are given up once another node serves the shard.
 
 use super::step::{FailoverMode, Step};
 use super::storage::stateful_sets::former_pods;
@@ -18,7 +19,7 @@ pub(super) fn replicas(context: &Context<'_>, plan: &mut Plan) {
         let Leader::Member(leader) = context.topology.leader(shard) else { continue };
         // At bootstrap, the node that gets the slots is the primary. Until then none replicates.
         let is_born = context.observed.carried.formed || !leader.slots.is_empty();
-        if !leader.is_serving_primary() || !is_born {
+        if !leader.is_serving_primary() || !is_born || leader.state.has_orphaned_data() {
             continue;
         }
         for member in context.topology.shard_members(shard) {
@@ -43,6 +44,9 @@ fn follow(context: &Context<'_>, member: &Member<'_>, leader: &Member<'_>, plan:
     }
     let may_follow = match member.primary_id {
         Some(other) => !owns_slots(context, other),
+        None if member.state.has_orphaned_data() => {
+            !leader.slots.is_empty() && leader.copies() != Some(0)
+        }
         None => member.is_empty(),
     };
     if !may_follow {

@@ -58,9 +58,17 @@ impl Facts<'_, '_> {
         });
         if let Some(pod) = crashing {
             let (name, namespace) = (&pod.name, &self.cluster.namespace);
+            let mut others = self.topology.owners().filter(|one| one.pod.shard == pod.shard);
+            let other = others.find(|one| one.is_serving_primary() && one.is_durable());
+            let remedy = other.map_or(String::new(), |other| {
+                let other = &other.pod.name;
+                format!(
+                    ". If a file is damaged, delete the claim and the pod: {other} has the data"
+                )
+            });
             return Some(format!(
                 "the node in {name} keeps exiting; for the cause, run kubectl logs -n {namespace} \
-                 {name}"
+                 {name}{remedy}"
             ));
         }
         let has_lasted = |kind: ConditionType, status: &str| {

@@ -76,11 +76,12 @@ impl IncidentLog {
             let had = before.map(|before| format!("; it had {} keys when last seen", before.keys));
             let mut slots = slots_text(slots);
             slots.truncate(200);
-            let message = format!(
-                "slots {slots} were reassigned empty to shard {} because no copy was left{}",
-                now.shard,
-                had.unwrap_or_default()
-            );
+            let how = if member.state.has_orphaned_data() {
+                format!("to {}, which had lost nodes.conf and has {} keys", on.pod, now.keys)
+            } else {
+                format!("empty to shard {} because no copy was left", now.shard)
+            };
+            let message = format!("slots {slots} were reassigned {how}{}", had.unwrap_or_default());
             // The step has its own event.
             record(&mut self.data_losses, incident(seen.at_ms, &now.boot_id, message));
         }

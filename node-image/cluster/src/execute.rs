@@ -329,7 +329,8 @@ impl Node {
         if self.is_replica_node(id) || self.is_arbiter(id) {
             return Err("ERR I can only replicate a master, not a replica.".to_owned());
         }
-        if self.is_primary() && (self.slots.has_slots(self.id) || facts.keys > 0) {
+        let has_own_keys = facts.keys > 0 && !self.reigns.has_orphaned_data;
+        if self.is_primary() && (self.slots.has_slots(self.id) || has_own_keys) {
             return Err(
                 "ERR To set a master the node must be empty and without assigned slots.".to_owned()
             );

@@ -171,7 +171,7 @@ impl Node {
             last_vote: None,
             migrate_to: false,
             facts: ReplicationFacts::default(),
-            reigns: Terms::of(saved.has_foreign_data),
+            reigns: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
             lame: false,
             health: Health::default(),
             leases: Leases::of(saved.entering, saved.predecessor),
@@ -336,6 +336,7 @@ impl Node {
             self.lame = false;
             self.reroute = true;
         }
+        self.step_orphaned_data();
         self.step_manual_failover();
         self.step_in_sync();
         self.step_election();
@@ -449,6 +450,9 @@ impl Node {
 
     fn booted(&mut self, has_data_mark: bool, keys: u64) {
         self.on_data_loaded(has_data_mark || self.facts.commit.is_damaged);
+        if keys == 0 && std::mem::take(&mut self.reigns.has_orphaned_data) {
+            self.save = true;
+        }
         let owns = self.is_primary() && self.slots.has_slots(self.id);
         if owns && has_data_mark && keys == 0 && !self.config.is(Mutant::NeverLame) {
             self.lame = true;

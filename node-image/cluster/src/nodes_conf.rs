@@ -66,6 +66,8 @@ pub(crate) struct Saved {
     pub(crate) predecessor: Option<NodeId>,
     /// It was moved to another shard and has no copy of that shard's data yet.
     pub(crate) has_foreign_data: bool,
+    /// Its data is that of an earlier node, whose nodes.conf was lost.
+    pub(crate) has_orphaned_data: bool,
     /// The cluster that the node belongs to. `None` in a file written by Redis or Valkey.
     pub(crate) cluster: Option<ClusterId>,
     /// The edition number; 0 if Holdfast did not write the text.
@@ -120,6 +122,7 @@ pub(crate) fn print(node: &Node) -> String {
         text += &format!(" predecessor {id}");
     }
     text += if node.reigns.has_foreign_data { " foreignData 1" } else { "" };
+    text += if node.reigns.has_orphaned_data { " orphanedData 1" } else { "" };
     text += &node.transit.words();
     if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
         text += &format!(" voters {}", node.voters());
@@ -227,6 +230,7 @@ fn read_variables(saved: &mut Saved, words: &[&str]) -> Result<(), &'static str>
             "lastVoteEpoch" => saved.last_vote_epoch = value?,
             "edition" => saved.edition = value?,
             "foreignData" => saved.has_foreign_data = value? != 0,
+            "orphanedData" => saved.has_orphaned_data = value? != 0,
             "leaseEntry" => saved.entering = value? != 0,
             _ => {}
         }

@@ -98,19 +98,34 @@ pub(crate) struct Terms {
     /// Its data still belongs to a shard that it has left. This is saved in nodes.conf, because the
     /// next incarnation would otherwise treat the data on disk as a copy.
     pub(crate) has_foreign_data: bool,
+    /// It has lost nodes.conf but not its data, and has had neither slots nor a primary since.
+    pub(crate) has_orphaned_data: bool,
 }
 
 impl Default for Terms {
     fn default() -> Self {
-        Self { present: 0, first_here: 0, shared_max: u64::MAX, led: None, has_foreign_data: false }
+        Self {
+            present: 0,
+            first_here: 0,
+            shared_max: u64::MAX,
+            led: None,
+            has_foreign_data: false,
+            has_orphaned_data: false,
+        }
     }
 }
 
 impl Terms {
     /// The state at startup.
-    pub(crate) fn of(has_foreign_data: bool) -> Self {
+    pub(crate) fn of(has_foreign_data: bool, has_orphaned_data: bool) -> Self {
         let present = u64::from(has_foreign_data);
-        Self { present, first_here: present, has_foreign_data, ..Self::default() }
+        Self {
+            present,
+            first_here: present,
+            has_foreign_data,
+            has_orphaned_data,
+            ..Self::default()
+        }
     }
 
     /// This node has moved to another shard, and has none of its data.
@@ -129,6 +144,18 @@ impl Terms {
 }
 
 impl Node {
+    /// Declares that the data on disk belongs to a node whose nodes.conf is lost. This node may then
+    /// become a replica although it has keys. Call it before the first event.
+    pub fn note_orphaned_data(&mut self) {
+        self.reigns.has_orphaned_data = true;
+    }
+
+    pub(crate) fn step_orphaned_data(&mut self) {
+        if self.reigns.has_orphaned_data && (!self.is_primary() || self.slots.has_slots(self.id)) {
+            (self.reigns.has_orphaned_data, self.save) = (false, true);
+        }
+    }
+
     /// Starts a term as primary. This node's data is now the shard's data.
     pub(crate) fn begin_own_reign(&mut self) {
         self.reigns.led = self.copy_is_from();
@@ -144,8 +171,10 @@ impl Node {
         if self.is_in_our_shard(primary, replaced) {
             self.reigns.succeeded(offset);
         } else {
-            let has_data =
-                self.reigns.has_foreign_data || self.facts.copy.is_some() || self.facts.offset > 0;
+            let has_data = self.reigns.has_foreign_data
+                || self.reigns.has_orphaned_data
+                || self.facts.copy.is_some()
+                || self.facts.offset > 0;
             self.reigns.moved();
             self.reigns.has_foreign_data = has_data;
         }

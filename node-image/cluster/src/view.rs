@@ -381,7 +381,10 @@ impl Node {
             role: if self.is_primary() { NodeRole::Primary } else { NodeRole::Replica },
             primary_id: id_or_empty(self.primary),
             link_up: self.facts.link_up,
-            has_copy: self.primary.map(|_| self.copy().is_some()),
+            has_copy: self
+                .primary
+                .map(|_| self.copy().is_some())
+                .or(self.reigns.has_orphaned_data.then_some(true)),
             copy_is_of_this_life: self.copy().map(|_| self.copy_is_from().is_some()),
             offset: self.own_offset(),
             lag_bytes: lag,

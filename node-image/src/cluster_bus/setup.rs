@@ -20,7 +20,7 @@ use super::migration::jobs::Jobs;
 use super::persist::PersistState;
 use crate::config::{Config, Name};
 use crate::disk::nodes_conf::ToNodesConf;
-use crate::disk::{ToDisk, fence_path};
+use crate::disk::{ToDisk, fence_path, mark_path};
 use crate::messages::bus::ToBus;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, mailbox, pubsub};
@@ -50,7 +50,7 @@ pub enum StartError {
         source: nodes_conf::Error,
     },
     /// The fencing token cannot be parsed.
-    #[error("Unrecoverable error: corrupted file {path}: it holds no fencing token")]
+    #[error("Unrecoverable error: corrupted file {path}: it holds no fencing token; delete it")]
     DamagedFence {
         /// Which file.
         path: String,
@@ -180,19 +180,30 @@ fn build(
 
 fn restore_node(shared: &Shared, config: &Config) -> Result<Node, StartError> {
     let path = Path::new(config.text(Name::Dir)).join(config.text(Name::ClusterConfigFile));
+    let is_managed = !config.text(Name::HoldfastClusterId).is_empty();
+    if is_managed {
+        crate::disk::nodes_conf::repair(&path).map_err(system("repair nodes.conf"))?;
+    }
     let text =
         crate::disk::nodes_conf::read(&path).map_err(system("read nodes.conf or its journal"))?;
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
         .map_err(|error| system("get random bytes")(std::io::Error::other(error)))?;
-    Node::new(cluster_config(shared), text.as_deref(), seed)
-        .map_err(|source| StartError::Damaged { path: path.display().to_string(), source })
+    let mut node = Node::new(cluster_config(shared), text.as_deref(), seed)
+        .map_err(|source| StartError::Damaged { path: path.display().to_string(), source })?;
+    if is_managed && text.is_none() && mark_path(config).exists() {
+        tracing::warn!("nodes.conf and its journal are lost. The node starts with a new id.");
+        node.note_orphaned_data();
+    }
+    Ok(node)
 }
 
 /// The highest fencing token that a previous incarnation of this node saw.
 fn read_fence(config: &Config) -> Result<u64, StartError> {
     let path = fence_path(config);
     match std::fs::read_to_string(&path) {
+        // The operator's next request restores it.
+        Ok(text) if text.is_empty() => Ok(0),
         Ok(text) => text
             .trim()
             .parse()

@@ -264,7 +264,10 @@ impl Open {
         if self.buffer.len() < LONGEST_MAGIC && !self.ended {
             return;
         }
-        if self.buffer.starts_with(b"REDIS") || self.buffer.starts_with(b"VALKEY") {
+        // Otherwise an emptied snapshot would pass for a file without commands.
+        let is_cut =
+            self.buffer.len() < LONGEST_MAGIC && self.path.extension() == Some("rdb".as_ref());
+        if is_cut || self.buffer.starts_with(b"REDIS") || self.buffer.starts_with(b"VALKEY") {
             let mut reader = Box::new(Reader::new(self.limits));
             reader.feed(&std::mem::take(&mut self.buffer));
             self.form = Form::Snapshot(reader);

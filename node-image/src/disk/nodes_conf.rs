@@ -30,6 +30,8 @@ use crate::messages::bus::ToBus;
 
 /// How long nodes.conf may lag its journal, and the minimum time between replacements.
 const FOLLOWS_AFTER: Duration = Duration::from_secs(1);
+/// Wake-up interval while the journal is being created.
+const CREATION_POLL: Duration = Duration::from_millis(10);
 /// Wake-up interval while idle.
 const IDLE: Duration = Duration::from_mins(1);
 
@@ -73,6 +75,27 @@ pub fn read(nodes_conf: &Path) -> io::Result<Option<String>> {
     Ok(Some(file))
 }
 
+/// Replaces a missing or truncated nodes.conf by the text in its journal. Without one, moves the
+/// rest aside: a node that knows only part of its votes must not keep its identity.
+pub(crate) fn repair(nodes_conf: &Path) -> io::Result<()> {
+    let bytes = match std::fs::read(nodes_conf) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        result => result?,
+    };
+    let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
+    if lines.any(|line| line.starts_with(b"vars ") && line.ends_with(b"\n")) {
+        return Ok(());
+    }
+    match journal::read(&journal::path_of(nodes_conf))? {
+        Some(text) => {
+            tracing::warn!("nodes.conf is missing or incomplete. Restoring it from its journal.");
+            durable::replace(nodes_conf, text.as_bytes())
+        }
+        None if bytes.is_empty() => durable::remove(nodes_conf),
+        None => durable::publish(nodes_conf, &nodes_conf.with_added_extension("damaged")),
+    }
+}
+
 /// Starts the thread.
 pub fn start(
     nodes_conf: PathBuf,
@@ -95,6 +118,7 @@ pub(super) fn start_with(
         status,
         journal: None,
         creating: None,
+        unjournaled: None,
         behind: None,
         following: None,
         followed_at: Instant::now(),
@@ -111,6 +135,8 @@ struct Writer {
     status: Arc<DiskStatus>,
     journal: Option<Journal>,
     creating: Option<JoinHandle<io::Result<Journal>>>,
+    /// The newest text while the journal is being created. It gets a copy, for [`repair`].
+    unjournaled: Option<Persist>,
     /// The newest text that is in the journal only.
     behind: Option<String>,
     /// The thread that brings nodes.conf up to date, and the text that it writes.
@@ -135,12 +161,14 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
+            self.adopt_journal();
             self.follow();
         }
     }
 
     fn patience(&self) -> Duration {
         match (&self.following, &self.behind) {
+            _ if self.creating.is_some() => CREATION_POLL,
             (None, None) => IDLE,
             (None, Some(_)) => FOLLOWS_AFTER.saturating_sub(self.followed_at.elapsed()),
             (Some(_), _) => FOLLOWS_AFTER,
@@ -167,6 +195,7 @@ impl Writer {
         let is_there = replaced.is_ok();
         self.answer(*ticket, replaced);
         if is_there {
+            self.unjournaled = Some(persist.clone());
             self.make_journal(text.len());
         }
     }
@@ -207,7 +236,14 @@ impl Writer {
 
     fn adopt_journal(&mut self) {
         if let Some(created) = self.creating.take_if(|creating| creating.is_finished()) {
-            match join(created) {
+            let filled = join(created).and_then(|mut journal| {
+                if let Some(last) = self.unjournaled.take().filter(|it| journal.fits(it.text.len()))
+                {
+                    journal.write(last.ticket.0, &last.text)?;
+                }
+                Ok(journal)
+            });
+            match filled {
                 Ok(journal) => self.journal = Some(journal),
                 Err(error) => {
                     tracing::warn!("Failed to create the journal of nodes.conf: {error}.");
@@ -390,6 +426,22 @@ mod tests {
         let (lost, last) = World::with_journal();
         std::fs::remove_dir_all(lost.dir.path()).unwrap();
         assert!(!lost.keep(last + 1, false));
+    }
+
+    #[test]
+    fn a_file_that_is_cut_anywhere_is_restored_or_else_not_used() {
+        let world = World::new();
+        let journal = journal::path_of(&world.path());
+        assert!(world.keep(12, true));
+        World::wait("the journal has a copy", || journal::read(&journal).unwrap().is_some());
+        for expected in [Some(text(12)), None] {
+            for length in 0..text(12).len() {
+                std::fs::write(world.path(), &text(12)[..length]).unwrap();
+                repair(&world.path()).unwrap();
+                assert_eq!(read(&world.path()).unwrap(), expected, "{length}");
+            }
+            durable::remove(&journal).unwrap();
+        }
     }
 
     #[test]

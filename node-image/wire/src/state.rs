@@ -153,6 +153,14 @@ pub struct NodeState {
     pub peers: Vec<PeerState>,
 }
 
+impl NodeState {
+    /// True if it has lost nodes.conf but not its data, and has no role yet. Its keys may be
+    /// outdated, so they must not be merged into those of a shard.
+    pub fn has_orphaned_data(&self) -> bool {
+        self.role == NodeRole::Primary && self.has_copy == Some(true)
+    }
+}
+
 /// Space on the file system that holds a node's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

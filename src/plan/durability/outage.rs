@@ -70,7 +70,9 @@ impl Outage<'_, '_> {
 /// Whether only a member of the in-sync set may become this shard's primary. While `Sync` is in
 /// force there is a set, even if the remaining copies do not know it.
 pub(in crate::plan) fn is_guarded(cluster: &ValidatedCluster, members: &[&Member<'_>]) -> bool {
-    let has_copy = |one: &&Member<'_>| one.state.keys > 0 || one.state.has_copy == Some(true);
+    let has_copy = |one: &&Member<'_>| {
+        !one.state.has_orphaned_data() && (one.state.keys > 0 || one.state.has_copy == Some(true))
+    };
     newest_set(members).is_some()
         || cluster.durability.reported.mode == DurabilityMode::Sync && members.iter().any(has_copy)
 }
@@ -134,10 +136,11 @@ fn outage<'t, 'a>(
     }
     // A new node that has not joined the shard could not claim its slots.
     let joined = members.iter().copied().filter(|one| one.primary_id.is_some() || !one.is_empty());
-    let candidate = joined.filter(|one| is_sound(one)).max_by_key(|one| {
-        let is_complete = !one.is_lame() && one.state.has_copy != Some(false);
-        (one.is_in(&set), is_complete, one.state.offset, one.state.keys)
-    });
+    let candidate =
+        joined.filter(|one| is_sound(one) && !one.state.has_orphaned_data()).max_by_key(|one| {
+            let is_complete = !one.is_lame() && one.state.has_copy != Some(false);
+            (one.is_in(&set), is_complete, one.state.offset, one.state.keys)
+        });
     let may_regain_voters = may_regain_voters(topology, voting, shard);
     let silent = || topology.heard.values().filter(|node| node.shard == Some(shard));
     let in_set = silent().filter(|node| set.members.contains(&node.id.to_string()));

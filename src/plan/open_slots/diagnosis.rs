@@ -53,7 +53,10 @@ pub(super) enum Next<'v, 'a> {
 }
 
 pub(super) fn views<'t, 'a>(topology: &'t Topology<'a>) -> Vec<View<'t, 'a>> {
-    let members = topology.members.values().filter(|member| !member.is_loading());
+    let members = topology
+        .members
+        .values()
+        .filter(|member| !member.is_loading() && !member.state.has_orphaned_data());
     let mut views: Vec<_> = members.map(|member| View::new(topology, member)).collect();
     views.sort_by_key(|view| (view.member.pod.shard, view.member.pod.ordinal));
     views

@@ -4,6 +4,7 @@
 //!   incomplete (temp-...)                         -> removed at startup
 //!   numbered above the set, never in a manifest   -> removed at startup
 //!   part of a set whose manifest is missing       -> kept under another name
+//!   increments that a truncated manifest omits    -> the same
 //!   a set older than the RDB file                 -> removed when that file is written
 //! ```
 //!
@@ -13,7 +14,7 @@
 use std::fs::{self, DirEntry};
 use std::io;
 
-use holdfast_store::aof::{FileKind, Manifest};
+use holdfast_store::aof::{AofFile, FileKind, Manifest};
 
 use super::{AofError, AofNames, at, read};
 use crate::base::clock::unix_ms;
@@ -34,6 +35,11 @@ pub(super) fn remove(names: &AofNames, manifest: &Manifest) {
 /// For a missing manifest: renames every non-empty file that looks like part of a set, so that the
 /// new set does not overwrite it.
 pub(super) fn set_aside(names: &AofNames) -> Result<(), AofError> {
+    set_aside_except(names, None)
+}
+
+/// The same for a manifest that lists only this base, and may have lost its other lines.
+pub(super) fn set_aside_except(names: &AofNames, base: Option<&AofFile>) -> Result<(), AofError> {
     let directory = names.path("");
     for entry in at(&directory, entries(names))? {
         let name = entry.file_name();
@@ -42,14 +48,15 @@ pub(super) fn set_aside(names: &AofNames) -> Result<(), AofError> {
             continue;
         };
         let path = entry.path();
-        if at(&path, entry.metadata())?.len() == 0 {
+        let is_spared = base.is_some_and(|base| base.name == name || !name.ends_with("incr.aof"));
+        if is_spared || at(&path, entry.metadata())?.len() == 0 {
             continue;
         }
         let kept = names.path(&format!("{name}.backup-{}", unix_ms()));
         at(&path, durable::publish(&path, &kept))?;
         tracing::warn!(
-            "The AOF manifest is missing, but {} exists. It was renamed to {}; remove it if you \
-             do not need it",
+            "The AOF manifest is missing or incomplete, but {} exists. It was renamed to {}; \
+             remove it if you do not need it",
             path.display(),
             kept.display()
         );

@@ -43,13 +43,15 @@ pub(super) fn cron(core: &mut Core) {
     }
     let is_replica = core.replication.is_replica();
     let was_load_checked = last.is_load_checked;
-    if !is_replica && is_managed(core) {
+    // Such keys may be the last copy. The operator decides.
+    let is_orphaned = core.shared.bus.state().has_orphaned_data();
+    if !is_replica && !is_orphaned && is_managed(core) {
         if !was_load_checked {
             discard_stale_keys(core);
         }
         record_misplaced(core);
     }
-    let is_load_checked = was_load_checked || !core.replication.is_stale();
+    let is_load_checked = was_load_checked || !core.replication.is_stale() && !is_orphaned;
     let report = if is_replica { OpenSlots::default() } else { report(core) };
     let clean_under = report.is_empty().then(|| Arc::clone(&core.routing));
     core.migrations.last_report = LastReport { at_ms: now_ms, clean_under, is_load_checked };
