@@ -36,6 +36,7 @@ pub mod store;
 pub mod stream;
 pub mod string;
 mod table;
+mod unshared;
 pub mod value;
 
 pub use access::{Tracking, Usage};

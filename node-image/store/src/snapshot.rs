@@ -23,7 +23,7 @@
 //! their number at the snapshot point, so SWAPDB has no effect on a snapshot.
 //!
 //! A value is handed over as a clone, which shares all nodes of a large collection.
-//! `snapshot/side_buffer.rs` accounts for its cost. The caller chooses the size of each step.
+//! `snapshot/loans.rs` accounts for its cost. The caller chooses the size of each step.
 
 use std::sync::Arc;
 
@@ -36,9 +36,11 @@ use crate::{
     value::Value,
 };
 
+mod loans;
 mod side_buffer;
 
-pub(crate) use side_buffer::RetainedClone;
+pub use loans::Loan;
+use loans::{Loans, is_large};
 use side_buffer::SideBuffer;
 
 const NUMBER_MASK: u32 = (1 << CUT_BITS) - 1;
@@ -93,6 +95,22 @@ struct FlushedTable {
     slot: usize,
     table: Arc<Flushed>,
     cursor: u32,
+    loan: Loan,
+}
+
+/// Who receives the entries of a snapshot, and the loans for them.
+struct Reader<'a> {
+    sink: &'a mut dyn FnMut(SnapshotEntry<'_>),
+    loans: &'a mut Vec<Loan>,
+}
+
+impl Reader<'_> {
+    fn emit(&mut self, db: usize, entry: &Entry, loan: Option<Loan>) {
+        let value = entry.value();
+        let (expiry_ms, access) = (entry.expiry_ms(), entry.access());
+        (self.sink)(SnapshotEntry { db, key: entry.key(), value: &value, expiry_ms, access });
+        self.loans.extend(loan.map(Loan::emit));
+    }
 }
 
 #[derive(Debug)]
@@ -145,16 +163,16 @@ impl Snapshot {
         self.labels.get(db).copied().unwrap_or(db)
     }
 
-    fn drain_side(&mut self, budget: &mut usize, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
+    fn drain_side(&mut self, budget: &mut usize, reader: &mut Reader<'_>) {
         while *budget > 0
-            && let Some((db, entry)) = self.side.pop()
+            && let Some((db, entry, loan)) = self.side.pop()
         {
             *budget = budget.saturating_sub(1);
-            show(db, &entry, sink);
+            reader.emit(db, &entry, loan);
         }
     }
 
-    fn scan_orphans(&mut self, budget: &mut usize, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
+    fn scan_orphans(&mut self, budget: &mut usize, reader: &mut Reader<'_>) {
         while *budget > 0
             && let Some(mut orphan) = self.orphans.pop()
         {
@@ -162,19 +180,20 @@ impl Snapshot {
             orphan.cursor = orphan.table.table.scan_on(orphan.cursor, &self.config.seed, |entry| {
                 seen += 1;
                 if self.wants(orphan.slot, entry) {
-                    show(orphan.db, entry, sink);
+                    reader.emit(orphan.db, entry, None);
                 }
             });
             *budget = budget.saturating_sub(seen);
             if orphan.cursor == 0 {
                 self.spent.push(orphan.table);
+                reader.loans.push(orphan.loan);
             } else {
                 self.orphans.push(orphan);
             }
         }
     }
 
-    fn walk(&mut self, dbs: &[Db], budget: &mut usize, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
+    fn walk(&mut self, dbs: &[Db], loans: &mut Loans, budget: &mut usize, reader: &mut Reader<'_>) {
         while *budget > 0 {
             let Some(db) = dbs.iter().find(|db| db.id == self.db) else {
                 self.walked = true;
@@ -187,7 +206,9 @@ impl Snapshot {
                     next = table.table.scan_on(self.cursor, &self.config.seed, |entry| {
                         seen += 1;
                         if self.wants(self.slot, entry) {
-                            show(self.label(self.db), entry, sink);
+                            let place = || (self.db, self.slot, self.config.seed.hash(entry.key()));
+                            let loan = is_large(entry).then(|| loans.of_live(place(), entry));
+                            reader.emit(self.label(self.db), entry, loan);
                         }
                     });
                 }
@@ -204,16 +225,11 @@ impl Snapshot {
     }
 }
 
-fn show(db: usize, entry: &Entry, sink: &mut dyn FnMut(SnapshotEntry<'_>)) {
-    let value = entry.value();
-    let (expiry_ms, access) = (entry.expiry_ms(), entry.access());
-    sink(SnapshotEntry { db, key: entry.key(), value: &value, expiry_ms, access });
-}
-
 /// All running snapshots, and the number that writes currently stamp on entries.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     running: Vec<Snapshot>,
+    loans: Loans,
     now: u32,
     begun: u64,
     /// An upper bound on how far any entry's number lags behind `now`.
@@ -226,9 +242,9 @@ impl Snapshots {
         self.now
     }
 
-    /// Whether any snapshot is running.
+    /// Whether any snapshot is running, or its reader still holds a large value.
     pub(crate) fn is_running(&self) -> bool {
-        !self.running.is_empty()
+        !self.running.is_empty() || !self.loans.is_empty()
     }
 
     /// Whether changing the entry would first copy it to a snapshot's side buffer.
@@ -247,38 +263,36 @@ impl Snapshots {
     pub(crate) fn before_change(&mut self, db: usize, slot: usize, hash: u32, entry: &Entry) {
         for cut in &mut self.running {
             if !cut.has_passed(db, slot, hash) && cut.wants(slot, entry) {
-                let label = cut.label(db);
-                cut.side.keep_changing(db, label, entry.clone());
+                let loan = is_large(entry).then(|| self.loans.of_live((db, slot, hash), entry));
+                cut.side.keep(cut.label(db), entry.clone(), loan);
             }
         }
     }
 
     /// Call before an entry is removed or its value is replaced.
     pub(crate) fn before_end(&mut self, db: usize, slot: usize, hash: u32, entry: &Entry) {
-        for cut in &mut self.running {
-            if !cut.has_passed(db, slot, hash) && cut.wants(slot, entry) {
-                let label = cut.label(db);
-                cut.side.keep(label, entry.clone());
-            } else if let Some(mut apart) = cut.side.apart(db, entry.key()) {
-                apart.add(usize::MAX);
-            }
+        if self.is_running() {
+            self.before_change(db, slot, hash, entry);
+            self.loans_of(db, slot, hash).iter().for_each(Loan::charge_all);
         }
     }
 
-    /// The clones that snapshots retain of a value that is being modified.
-    pub(crate) fn apart(&mut self, db: usize, key: &[u8]) -> Vec<RetainedClone<'_>> {
-        self.running.iter_mut().filter_map(|cut| cut.side.apart(db, key)).collect()
+    /// The loans to charge for a write to this key.
+    pub(crate) fn loans_of(&self, db: usize, slot: usize, hash: u32) -> Vec<Loan> {
+        self.loans.between((db, slot, hash), (db, slot, hash))
     }
 
     /// To be called when a whole table is flushed.
     pub(crate) fn before_flush(&mut self, db: usize, slot: usize, table: &Arc<Flushed>) {
+        self.loans.between((db, slot, 0), (db, slot, u32::MAX)).iter().for_each(Loan::charge_all);
         for cut in &mut self.running {
             if cut.walked || (db, slot) < (cut.db, cut.slot) || !cut.wants_slot(slot) {
                 continue;
             }
             let cursor = if (db, slot) == (cut.db, cut.slot) { cut.cursor } else { 0 };
-            let db = cut.label(db);
-            cut.orphans.push(FlushedTable { db, slot, table: Arc::clone(table), cursor });
+            // It counts as emitted: to hold back the writers of other keys would not shrink it.
+            let (db, loan) = (cut.label(db), self.loans.of_removed(table.bytes).emit());
+            cut.orphans.push(FlushedTable { db, slot, table: Arc::clone(table), cursor, loan });
         }
     }
 
@@ -348,18 +362,30 @@ impl Store {
     pub fn scan_cut(
         &mut self,
         id: SnapshotId,
-        mut budget: usize,
+        budget: usize,
         sink: &mut dyn FnMut(SnapshotEntry<'_>),
     ) -> SnapshotProgress {
+        self.scan_with_loans(id, budget, &mut Vec::new(), sink)
+    }
+
+    /// Like [`Store::scan_cut`], for a sink that keeps clones. Appends their loans to `loans`.
+    pub fn scan_with_loans(
+        &mut self,
+        id: SnapshotId,
+        mut budget: usize,
+        loans: &mut Vec<Loan>,
+        sink: &mut dyn FnMut(SnapshotEntry<'_>),
+    ) -> SnapshotProgress {
+        let reader = &mut Reader { sink, loans };
         let Some(place) = self.cuts.running.iter().position(|cut| cut.id == id) else {
             return SnapshotProgress::Done;
         };
         let Some(cut) = self.cuts.running.get_mut(place) else { return SnapshotProgress::Done };
-        cut.drain_side(&mut budget, sink);
-        cut.scan_orphans(&mut budget, sink);
+        cut.drain_side(&mut budget, reader);
+        cut.scan_orphans(&mut budget, reader);
         cut.spent.drain(..).for_each(|table| self.graveyard.bury_table(table));
         if !cut.walked {
-            cut.walk(&self.dbs, &mut budget, sink);
+            cut.walk(&self.dbs, &mut self.cuts.loans, &mut budget, reader);
         }
         let is_done = cut.walked && cut.side.is_empty() && cut.orphans.is_empty();
         if is_done {
@@ -378,9 +404,19 @@ impl Store {
         id: SnapshotId,
         sink: &mut dyn FnMut(SnapshotEntry<'_>),
     ) -> bool {
+        self.take_changed_with_loans(id, &mut Vec::new(), sink)
+    }
+
+    /// Like [`Store::take_changed`], for a sink that keeps clones. Appends their loans to `loans`.
+    pub fn take_changed_with_loans(
+        &mut self,
+        id: SnapshotId,
+        loans: &mut Vec<Loan>,
+        sink: &mut dyn FnMut(SnapshotEntry<'_>),
+    ) -> bool {
         let Some(cut) = self.cuts.running.iter_mut().find(|cut| cut.id == id) else { return true };
         let mut budget = usize::MAX;
-        cut.drain_side(&mut budget, sink);
+        cut.drain_side(&mut budget, &mut Reader { sink, loans });
         cut.orphans.is_empty()
     }
 
@@ -402,11 +438,24 @@ impl Store {
         }
     }
 
-    /// The bytes that side buffers retain, excluding those shared with live values. While this
+    /// The bytes that snapshots retain, excluding those shared with live values. While this
     /// exceeds the server's limit, commands that would change an unsaved key
     /// ([`Store::is_unsaved`]) should wait.
     pub fn side_buffer_bytes(&self) -> usize {
-        self.cuts.running.iter().map(|cut| cut.side.bytes()).sum()
+        let small: usize = self.cuts.running.iter().map(|cut| cut.side.bytes()).sum();
+        small + self.cuts.loans.buffered_bytes() + self.lent_bytes()
+    }
+
+    /// The part of [`Store::side_buffer_bytes`] in flushed tables and in values that readers hold.
+    pub fn lent_bytes(&self) -> usize {
+        self.cuts.loans.emitted_bytes()
+    }
+
+    /// Whether a write to this key would make a snapshot retain more of its large value.
+    pub fn is_lent(&self, db: usize, key: &[u8]) -> bool {
+        let place = self.place(key);
+        let loans = |db: &Db| self.cuts.loans_of(db.id, place.slot, place.hash);
+        self.dbs.get(db).is_some_and(|db| !loans(db).is_empty())
     }
 
     /// The number of running snapshots.

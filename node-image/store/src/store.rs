@@ -298,8 +298,16 @@ impl Store {
         };
         let totals = [&mut slot.census, &mut target.census];
         let (slot_bytes, entry_bytes) = (&mut slot.bytes, &mut self.entry_bytes);
-        let apart = self.cuts.apart(id, key);
-        Some(ValueMut { held, bytes_before, slot_bytes, entry_bytes, census_before, totals, apart })
+        Some(ValueMut {
+            held,
+            bytes_before,
+            slot_bytes,
+            entry_bytes,
+            census_before,
+            totals,
+            loans: self.cuts.loans_of(id, place.slot, place.hash),
+            unshared_before: crate::unshared::total(),
+        })
     }
 
     /// Sets a key, replacing any value. A large old value is freed lazily.

@@ -235,6 +235,7 @@ impl Log {
 
     fn drop_node(&mut self, base: StreamId) {
         if let Some(node) = self.nodes.remove(&base) {
+            crate::unshared::add_if_shared(&node, Node::bytes);
             self.len -= node.live;
             self.bytes.0 -= node.bytes();
         }

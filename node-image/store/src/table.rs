@@ -33,6 +33,7 @@ pub(crate) use element::Element;
 
 use crate::heap::{self, Tally};
 use crate::limits::HashSeed;
+use crate::unshared;
 
 /// The deadline of what never expires.
 pub(crate) const NEVER: i64 = i64::MAX;
@@ -86,6 +87,7 @@ impl<T: Clone> Clone for Segment<T> {
     fn clone(&self) -> Self {
         let mut buckets = Vec::with_capacity(self.buckets.capacity());
         buckets.extend(self.buckets.iter().map(heap::copy));
+        unshared::add(self.own_bytes() + buckets.iter().map(bucket_bytes).sum::<usize>());
         Self { buckets, earliest_ms: self.earliest_ms }
     }
 }
@@ -244,6 +246,7 @@ impl<T: Item> Table<T> {
             }
             item
         });
+        item.element().before_drop();
         self.bytes.0 -= item.heap_bytes();
         self.len -= 1;
         self.timed -= u32::from(item.deadline_ms() != NEVER);

@@ -20,8 +20,8 @@ use super::spec::{Command, Flags, KeyUse};
 use crate::engine::clients::ClientId;
 use crate::engine::clients::listeners::awaits_lookup;
 use crate::engine::core::Core;
-use crate::engine::migration;
-use crate::engine::persistence::{self, snapshot};
+use crate::engine::keyspace::memory::retained;
+use crate::engine::{migration, persistence};
 
 /// True when the command must be tried again later.
 pub fn must_wait(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
@@ -42,24 +42,27 @@ fn needs_lookup(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) ->
 
 /// True when the stream of the primary must not be applied for now.
 pub fn must_stream_wait(core: &Core) -> bool {
-    persistence::is_backlogged(core) || snapshot::is_crowded(core)
+    persistence::is_backlogged(core) || retained::is_crowded(core)
 }
 
 fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {
     let backlogged = persistence::holds_writers(core);
-    if !backlogged && !snapshot::is_crowded(core) {
+    if !backlogged && !retained::holds_writers(core) {
         return false;
     }
     let Some(client) = core.clients.get(id) else { return false };
+    let is_crowded = retained::is_crowded(core);
+    let is_short = (is_crowded && core.memory.is_held_up) || retained::is_overdrawn(core, 0);
+    let retains_more = |key: &&[u8]| {
+        core.store.is_lent(client.db, key) || (is_crowded && core.store.is_unsaved(client.db, key))
+    };
     let adds = |command: &Command, args: &[&[u8]]| {
         if !command.is_write() && !runs_a_script(command) {
             return false;
         }
         let needs_memory = command.flags.has(Flags::DENYOOM) || runs_a_script(command);
-        let mut hit = backlogged || (core.memory.is_held_up && needs_memory);
-        keys::visit(command, args, |at, _| {
-            hit |= args.get(at).is_some_and(|key| core.store.is_unsaved(client.db, key));
-        });
+        let mut hit = backlogged || (is_short && needs_memory);
+        keys::visit(command, args, |at, _| hit |= args.get(at).is_some_and(retains_more));
         hit
     };
     match &client.multi {
@@ -84,7 +87,10 @@ pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) 
         }
         _ => false,
     };
-    changes_in_place && args.get(1).is_some_and(|key| core.store.must_copy(db, key))
+    let Some(key) = args.get(1).filter(|_| changes_in_place) else { return false };
+    // Without room for the copy, the command waits until the snapshot has saved the string.
+    core.store.retained_by_copy(db, key).is_some_and(|bytes| retained::is_overdrawn(core, bytes))
+        || core.store.must_copy(db, key)
 }
 
 /// Whether the command runs a script that may write its declared keys.

@@ -16,6 +16,7 @@
 //! only the parts that commands change.
 
 pub mod resident;
+pub(crate) mod retained;
 
 use std::time::Duration;
 

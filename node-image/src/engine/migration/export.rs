@@ -17,11 +17,12 @@
 //! allowance shrinks, so the final batch is small. A target that accepts nothing does not block
 //! writers: the attempt fails instead.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
+use holdfast_store::snapshot::Loan;
 use holdfast_store::{Limits, SnapshotFilter, SnapshotId, SnapshotProgress};
 use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 
@@ -66,6 +67,25 @@ struct Export {
     libraries: Libraries,
     is_closed: bool,
     allowance: Allowance,
+    /// The bytes of all keys sent so far.
+    key_bytes: usize,
+    /// The loans of large values in flight, each with `key_bytes` at the end of its chunk.
+    loans: VecDeque<(usize, Loan)>,
+}
+
+impl Export {
+    /// Sends keys, if any, and ends the loans of those that have arrived.
+    fn send_keys(&mut self, entries: Vec<SnapshotEntry>, loans: Vec<Loan>) {
+        if !entries.is_empty() {
+            let bytes = weight(&entries);
+            self.key_bytes += bytes;
+            self.flow.add(bytes, 0);
+            let _ = self.feed.send(ExportChunk::Keys(entries, bytes));
+        }
+        self.loans.extend(loans.into_iter().map(|loan| (self.key_bytes, loan)));
+        let arrived = self.key_bytes.saturating_sub(self.flow.key_bytes());
+        self.loans.drain(..self.loans.partition_point(|(end, _)| *end <= arrived));
+    }
 }
 
 /// All slot exports, by job number.
@@ -255,6 +275,8 @@ pub(super) fn begin(
         libraries: Libraries::default(),
         is_closed: false,
         allowance: Allowance::default(),
+        key_bytes: 0,
+        loans: VecDeque::new(),
     };
     core.migrations.exports.running.insert(job, export);
     Ok((keys, core.store.limits()))
@@ -368,15 +390,13 @@ fn follow(core: &mut Core, job: u64) {
         export.flow.add(0, bytes);
         let _ = export.feed.send(ExportChunk::Read(small, bytes));
     }
-    let mut is_whole = true;
+    let (mut is_whole, mut loans) = (true, Vec::new());
     if let Some(cut) = export.cut {
-        is_whole = core.store.take_changed(cut, &mut |entry| entries.push(entry_of(entry)));
+        is_whole = core
+            .store
+            .take_changed_with_loans(cut, &mut loans, &mut |entry| entries.push(entry_of(entry)));
     }
-    if !entries.is_empty() {
-        let bytes = weight(&entries);
-        export.flow.add(bytes, 0);
-        let _ = export.feed.send(ExportChunk::Keys(entries, bytes));
-    }
+    export.send_keys(entries, loans);
     let mut effects: Vec<(usize, Vec<u8>)> = Vec::new();
     for mark in core.log.turn() {
         if mark.kind != EntryKind::Effect || mark.range.start < export.seen {
@@ -426,18 +446,13 @@ fn walk(core: &mut Core, job: u64) -> bool {
     let exports = &core.migrations.exports.running;
     let Some(export) = exports.get(&job) else { return false };
     let Some(cut) = export.cut.filter(|_| may_walk(export)) else { return false };
-    let (mut entries, mut bytes) = (Vec::new(), 0);
-    let progress = core.store.scan_cut(cut, STEPS, &mut |entry| {
-        let entry = entry_of(entry);
-        bytes += weight(std::slice::from_ref(&entry));
-        entries.push(entry);
+    let (mut entries, mut loans) = (Vec::new(), Vec::new());
+    let progress = core.store.scan_with_loans(cut, STEPS, &mut loans, &mut |entry| {
+        entries.push(entry_of(entry));
     });
     let Some(export) = core.migrations.exports.running.get_mut(&job) else { return false };
-    export.allowance.spend(bytes);
-    if !entries.is_empty() {
-        export.flow.add(bytes, 0);
-        let _ = export.feed.send(ExportChunk::Keys(entries, bytes));
-    }
+    export.allowance.spend(weight(&entries));
+    export.send_keys(entries, loans);
     if progress == SnapshotProgress::Done {
         export.cut = None;
         let _ = export.feed.send(ExportChunk::Walked);

@@ -4,12 +4,14 @@
 //! only while their encoders have room. An encoder acknowledges each batch, late if its receivers
 //! are slow, and that wakes the command thread for the next step.
 
+use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_store::rdb::WriterOptions;
+use holdfast_store::snapshot::Loan;
 use holdfast_store::{SnapshotFilter, SnapshotId, SnapshotProgress, Usage};
 
 use super::disk_events;
@@ -20,6 +22,7 @@ use crate::config::Name;
 use crate::disk::encoder::{Encoder, Head, KeyDelay, Target};
 use crate::disk::snapshot_format::Plain;
 use crate::engine::core::Core;
+use crate::engine::keyspace::memory::retained;
 use crate::engine::stats::latency::Stopwatch;
 use crate::engine::{persistence, replication, time_budget};
 use crate::messages::disk::SnapshotEntry;
@@ -34,9 +37,6 @@ const STEPS_PER_LOOK: usize = 16;
 const BATCH_BYTES: usize = 256 << 10;
 /// Time per turn for all snapshots, when writers would soon have to wait.
 const URGENT_BUDGET: Duration = Duration::from_millis(1);
-/// Limit on the side buffer of old values. Above it, writes to keys that are not saved yet wait
-/// (`engine/dispatch/backpressure.rs`). A single command may exceed it by what it changes.
-const SIDE_BYTES_MAX: usize = 64 << 20;
 
 /// What a snapshot is for.
 #[derive(Debug)]
@@ -72,7 +72,8 @@ struct Running {
     /// None when it holds no keys.
     cut: Option<SnapshotId>,
     encoder: Encoder,
-    on_the_way: usize,
+    /// For each batch that the encoder has not finished, the loans of its large values.
+    in_flight: VecDeque<Vec<Loan>>,
     /// The encoder has sent part of a large value and is waiting for room to continue.
     is_asking: bool,
     walked: bool,
@@ -210,7 +211,7 @@ pub fn begin(
         run,
         cut,
         encoder,
-        on_the_way: 0,
+        in_flight: VecDeque::new(),
         is_asking: false,
         walked: cut.is_none(),
         purpose,
@@ -253,7 +254,7 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
     snapshots.side_bytes_peak = snapshots.side_bytes_peak.max(side_bytes);
     let mut share = std::mem::take(&mut snapshots.share);
     let usual = share.slice(began, time_budget::served(core, watch.elapsed()));
-    let is_urgent = side_bytes > core.memory.allowance(SIDE_BYTES_MAX) / 2;
+    let is_urgent = retained::is_urgent(core);
     // A large first slice finishes a small dataset at once, however busy the thread is.
     let is_new = std::mem::take(&mut core.persistence.snapshots.has_new);
     let budget = if is_urgent || is_new { URGENT_BUDGET } else { usual };
@@ -285,7 +286,7 @@ pub(crate) fn waits_for_time(core: &Core) -> bool {
 
 /// True while the side buffer of old values exceeds its limit.
 pub fn is_crowded(core: &Core) -> bool {
-    core.store.side_buffer_bytes() > core.memory.allowance(SIDE_BYTES_MAX)
+    retained::is_crowded(core)
 }
 
 /// One slice of one snapshot; false when it must wait.
@@ -298,13 +299,13 @@ fn slice(core: &mut Core, place: usize) -> bool {
     if std::mem::take(&mut running.is_asking) {
         running.encoder.go_on();
     }
-    let is_full = running.on_the_way >= BATCHES_MAX;
+    let is_full = running.in_flight.len() >= BATCHES_MAX;
     let Some(cut) = running.cut.filter(|_| !running.walked && !is_full) else { return false };
     let usage_of = usage_of(core);
-    let (mut entries, mut bytes, mut steps) = (Vec::new(), 0, 0);
+    let (mut entries, mut loans, mut bytes, mut steps) = (Vec::new(), Vec::new(), 0, 0);
     let mut progress = SnapshotProgress::Running;
     while progress == SnapshotProgress::Running && steps < STEPS && bytes < BATCH_BYTES {
-        progress = core.store.scan_cut(cut, STEPS_PER_LOOK, &mut |entry| {
+        progress = core.store.scan_with_loans(cut, STEPS_PER_LOOK, &mut loans, &mut |entry| {
             bytes += entry.key.len() + entry.value.heap_bytes();
             entries.push(SnapshotEntry {
                 db: entry.db as u32,
@@ -317,10 +318,10 @@ fn slice(core: &mut Core, place: usize) -> bool {
         steps += STEPS_PER_LOOK;
     }
     let Some(running) = core.persistence.snapshots.running.get_mut(place) else { return false };
-    if !entries.is_empty() {
+    if !entries.is_empty() || !loans.is_empty() {
         running.keys.0 += entries.len() as u64;
         running.encoder.batch(entries, false);
-        running.on_the_way += 1;
+        running.in_flight.push_back(loans);
     }
     if progress == SnapshotProgress::Done {
         running.walked = true;
@@ -333,7 +334,9 @@ fn slice(core: &mut Core, place: usize) -> bool {
 pub fn on_piece(core: &mut Core, run: u64, bytes: Vec<u8>, is_part: bool) {
     let Some(running) = core.persistence.snapshots.get_mut(run) else { return };
     running.is_asking = is_part;
-    running.on_the_way = running.on_the_way.saturating_sub(usize::from(!is_part));
+    if !is_part {
+        running.in_flight.pop_front();
+    }
     if matches!(running.purpose, Purpose::Sync) {
         replication::on_snapshot_piece(core, run, bytes);
     }

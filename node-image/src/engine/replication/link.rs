@@ -30,6 +30,7 @@ use crate::config::Name;
 use crate::engine::clients::watch;
 use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure;
+use crate::engine::keyspace::memory::resident;
 use crate::engine::persistence;
 use crate::messages::shared::Shared;
 use crate::net::tls::server_name;
@@ -372,7 +373,8 @@ pub fn read_some(core: &mut Core) {
         return;
     }
     if core.replication.following.as_ref().is_some_and(|following| following.more) {
-        read(core, TURN_BUDGET, usize::MAX);
+        // The resident set is sampled between turns.
+        read(core, TURN_BUDGET, resident::step(core).unwrap_or(usize::MAX));
         core.end_unit();
     }
     if !core.pauses.is_asked_for(core.now_ms)
@@ -392,9 +394,11 @@ pub(super) fn read(core: &mut Core, budget: Duration, bytes_max: usize) {
     let mut scratch = vec![0; READ_BYTES];
     let (began, mut bytes_read) = (Instant::now(), 0);
     loop {
+        let is_held = is_held_back(core);
         let Some(following) = &mut core.replication.following else { return };
         let Some(socket) = &mut following.socket else { return };
-        following.more = began.elapsed() >= budget || bytes_read >= bytes_max;
+        following.more =
+            began.elapsed() >= budget || bytes_read >= bytes_max || (is_held && !following.ends);
         if following.more {
             return;
         }

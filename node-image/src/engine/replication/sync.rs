@@ -23,6 +23,7 @@ use crate::disk::path_in_dir;
 use crate::disk::spool::{Next, Spool};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
+use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence;
 use crate::engine::persistence::snapshot::{self, Parts, Purpose};
 
@@ -308,7 +309,7 @@ fn random_mark() -> io::Result<[u8; 40]> {
 /// Disconnects replicas that read their snapshot so slowly that writers wait. The old values that
 /// the snapshot still needs must not block the primary's clients indefinitely.
 pub(super) fn give_up_slow(core: &mut Core, timeout_ms: i64) {
-    let (now_ms, is_crowded) = (core.now_ms, snapshot::is_crowded(core));
+    let (now_ms, holds_writers) = (core.now_ms, retained::holds_writers(core));
     let mut slow = Vec::new();
     for replica in &mut core.replication.feed.replicas {
         let Some(client) = core.clients.get(replica.client) else { continue };
@@ -319,7 +320,7 @@ pub(super) fn give_up_slow(core: &mut Core, timeout_ms: i64) {
             && read < SUBSTANTIAL_BYTES;
         if !is_slow {
             replica.pace = (client.written_bytes, now_ms);
-        } else if is_crowded && now_ms - replica.pace.1 > timeout_ms {
+        } else if holds_writers && now_ms - replica.pace.1 > timeout_ms {
             slow.push((replica.client, read));
         }
     }

@@ -15,7 +15,7 @@ use holdfast_wire::resp::shared::Shared;
 
 use super::End;
 use super::node::Node;
-use crate::heap;
+use crate::{heap, unshared};
 
 /// The overhead of a node that is not stored inline, excluding its block.
 const NODE_BYTES: usize = heap::shared(size_of::<Node>());
@@ -28,6 +28,10 @@ const COPIED_BYTES_MAX: usize = 16 << 10;
 pub(super) enum Chain {
     Short(Node),
     Long(VecDeque<Arc<Node>>),
+}
+
+fn unshare(node: &Arc<Node>) {
+    unshared::add_if_shared(node, |node| NODE_BYTES + node.heap_bytes());
 }
 
 impl Default for Chain {
@@ -73,7 +77,7 @@ impl Chain {
     pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut Node> {
         match self {
             Self::Short(node) => (at == 0).then_some(node),
-            Self::Long(nodes) => nodes.get_mut(at).map(Arc::make_mut),
+            Self::Long(nodes) => nodes.get_mut(at).inspect(|node| unshare(node)).map(Arc::make_mut),
         }
     }
 
@@ -112,8 +116,8 @@ impl Chain {
     pub(super) fn drop_end(&mut self, end: End) {
         match (&mut *self, end) {
             (Self::Short(_), _) => *self = Self::default(),
-            (Self::Long(nodes), End::Left) => drop(nodes.pop_front()),
-            (Self::Long(nodes), End::Right) => drop(nodes.pop_back()),
+            (Self::Long(nodes), End::Left) => drop(nodes.pop_front().inspect(unshare)),
+            (Self::Long(nodes), End::Right) => drop(nodes.pop_back().inspect(unshare)),
         }
         self.settle();
     }

@@ -18,6 +18,7 @@ use std::{cmp::Ordering, sync::Arc};
 
 use crate::heap::{self, Tally};
 use crate::table::Element;
+use crate::unshared;
 
 /// Entries of a leaf, at most.
 const LEAF_MAX: usize = 64;
@@ -68,6 +69,7 @@ enum Node {
 
 impl Clone for Node {
     fn clone(&self) -> Self {
+        unshared::add(self.own_bytes());
         match self {
             Self::Leaf(entries) => Self::Leaf(heap::copy(entries)),
             Self::Inner(children) => Self::Inner(heap::copy(children)),

@@ -54,6 +54,12 @@ impl Store {
         true
     }
 
+    /// The bytes that a snapshot would retain if this large string were modified in place.
+    pub fn retained_by_copy(&self, db: usize, key: &[u8]) -> Option<usize> {
+        let is_held = self.cuts.is_running() && (self.is_unsaved(db, key) || self.is_lent(db, key));
+        is_held.then(|| self.shared_text(db, key))?.map(|text| text.len())
+    }
+
     /// The buffer of a large string that is shared, or that a snapshot would share before a write.
     fn shared_text(&self, db: usize, key: &[u8]) -> Option<Arc<Vec<u8>>> {
         let place = self.place(key);

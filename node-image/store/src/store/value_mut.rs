@@ -8,7 +8,8 @@ use std::ops::{Deref, DerefMut};
 use super::census::Census;
 use crate::{
     entry::{Entry, NewValue},
-    snapshot::RetainedClone,
+    snapshot::Loan,
+    unshared,
     value::Value,
 };
 
@@ -23,7 +24,8 @@ pub struct ValueMut<'a> {
     /// The counts of the slot and of the database.
     pub(super) totals: [&'a mut Census; 2],
     /// Clones of the value that snapshots retain.
-    pub(super) apart: Vec<RetainedClone<'a>>,
+    pub(super) loans: Vec<Loan>,
+    pub(super) unshared_before: usize,
 }
 
 #[derive(Debug)]
@@ -65,8 +67,11 @@ impl Drop for ValueMut<'_> {
                 entry.bytes()
             }
         };
-        let dropped = self.bytes_before.saturating_sub(bytes_after);
-        self.apart.iter_mut().for_each(|apart| apart.add(dropped));
+        for loan in &self.loans {
+            // A write to a string copies all of it.
+            let shared = if matches!(**self, Value::String(_)) { 0 } else { bytes_after };
+            loan.charge(unshared::total().wrapping_sub(self.unshared_before), shared);
+        }
         *self.slot_bytes = *self.slot_bytes + bytes_after - self.bytes_before;
         *self.entry_bytes = *self.entry_bytes + bytes_after - self.bytes_before;
     }

@@ -17,6 +17,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::id::StreamId;
 use crate::heap::{self, Tally};
+use crate::unshared;
 
 /// The maximum ids per chunk, which keeps copy-on-write cheap.
 const CHUNK_MAX: usize = 128;
@@ -68,6 +69,7 @@ impl<V: Clone> IdMap<V> {
     fn chunk_mut(&mut self, id: StreamId) -> Option<(StreamId, &mut Ids<V>, &mut Tally)> {
         let (first, chunk) = self.chunks.range_mut(..=id).next_back()?;
         if Arc::get_mut(chunk).is_none() {
+            unshared::add(chunk_bytes(chunk));
             *chunk = Arc::new(heap::copy(chunk));
         }
         Some((*first, Arc::get_mut(chunk)?, &mut self.bytes))

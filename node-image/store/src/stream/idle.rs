@@ -8,7 +8,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{IdMap, Pending, StreamId};
-use crate::heap;
+use crate::{heap, unshared};
 
 /// The index. It is derived data, so any two are equal.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,9 @@ impl IdleIndex {
 
     /// Records a change of an entry's delivery time. `None` means that it is not pending.
     pub(super) fn moved(&mut self, id: StreamId, from_ms: Option<i64>, to_ms: Option<i64>) {
-        let Some(entries) = self.entries.as_mut().map(Arc::make_mut) else { return };
+        let Some(entries) = &mut self.entries else { return };
+        unshared::add_if_shared(entries, |entries| heap::tree::<i64, StreamId>(entries.len()));
+        let entries = Arc::make_mut(entries);
         if let Some(from_ms) = from_ms {
             self.released -= usize::from(entries.remove(&(from_ms, id)) && from_ms < 0);
         }

@@ -13,10 +13,10 @@
 //! it fails anyway, the entries end there.
 
 use super::id::StreamId;
-use crate::heap;
 use crate::listpack::{
     self, Builder, Damaged, EMPTY_BYTES, Element, Elements, entry_bytes, head_of,
 };
+use crate::{heap, unshared};
 
 const DELETED: u8 = 1;
 const SAME_FIELDS: u8 = 2;
@@ -37,6 +37,7 @@ pub struct Node {
 
 impl Clone for Node {
     fn clone(&self) -> Self {
+        unshared::add(self.bytes());
         Self { fields: self.fields.clone(), entries: heap::copy(&self.entries), ..*self }
     }
 }

@@ -17,7 +17,7 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::heap;
+use crate::{heap, unshared};
 
 const LENGTH_AT: usize = 4;
 const BYTES_AT: usize = 6;
@@ -117,6 +117,13 @@ impl Element {
     pub(super) fn hash_bit(&self, bit: u32) -> Option<bool> {
         let shifted = self.0.addr().get().checked_shr(TAG_AT + bit.checked_sub(TAG_FROM)?)?;
         Some(shifted & 1 == 1)
+    }
+
+    /// Call before a write drops it: a clone of the collection may keep it allocated.
+    pub(crate) fn before_drop(&self) {
+        if self.references().load(Ordering::Relaxed) > 1 {
+            unshared::add(self.heap_bytes());
+        }
     }
 
     /// The heap size in bytes.

@@ -18,7 +18,8 @@ use crate::engine::dispatch::spec::{Command, Flags};
 use crate::engine::durability::admission::{self, Verdict};
 use crate::engine::durability::dependencies;
 use crate::engine::keyspace::eviction;
-use crate::engine::persistence::{self, snapshot};
+use crate::engine::keyspace::memory::retained;
+use crate::engine::persistence;
 use crate::engine::replication::receive::memory_limit;
 use crate::engine::replication::{self, failover};
 use crate::messages::reply::CommandError;
@@ -355,7 +356,7 @@ const BACKPRESSURE: Check = Check {
     },
     passes: Some(|core, request| {
         (request.command.has_one_key() || !core.migrations.exports.is_any())
-            && !snapshot::is_crowded(core)
+            && !retained::holds_writers(core)
     }),
 };
 

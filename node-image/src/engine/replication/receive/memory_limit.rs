@@ -8,7 +8,8 @@
 
 use crate::config::Name;
 use crate::engine::core::Core;
-use crate::engine::persistence::{self, snapshot};
+use crate::engine::keyspace::memory::retained;
+use crate::engine::persistence;
 use crate::engine::replication::link::Stage;
 use crate::engine::replication::{feed, fresh_id};
 
@@ -58,7 +59,7 @@ fn discard(core: &mut Core) {
 pub(crate) fn is_freeing(core: &Core) -> bool {
     core.memory.has_discarded
         && core.replication.is_stale()
-        && (core.store.has_buried() || snapshot::is_crowded(core))
+        && (core.store.has_buried() || retained::excess(core, 0) > 0)
 }
 
 /// True on a replica without a link that must not answer from its data.

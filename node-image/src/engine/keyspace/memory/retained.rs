@@ -1,0 +1,61 @@
+//! Bounds the old values that snapshots retain to one allowance (ADR 31).
+//!
+//! ```text
+//!   large values with readers > half an allowance   writers of those keys wait
+//!   side buffers > the rest of the allowance        *crowded*: so do writers of unsaved keys
+//!   what exceeds the allowance does not fit         *overdrawn*: so does whatever needs memory
+//!   below maxmemory
+//! ```
+//!
+//! The first row keeps one busy large key from delaying the writers of all others. The last is for
+//! a single command that retains more than the allowance, such as DEL of a large key, and for
+//! replicas: they cannot delay one key, so they apply their stream until they are crowded.
+
+use crate::base::buffer_budget::ALLOWANCE_BYTES_MIN;
+use crate::engine::core::Core;
+
+/// The limit of the side buffers on a large node.
+const SIDE_BYTES_MAX: usize = 64 << 20;
+
+fn allowance(core: &Core) -> usize {
+    core.memory.allowance(usize::MAX)
+}
+
+/// The size of the side buffers, and their limit.
+fn side_buffers(core: &Core) -> (usize, usize) {
+    let (lent, allowance) = (core.store.lent_bytes(), allowance(core));
+    let limit = (allowance - lent.min(allowance / 2)).min(SIDE_BYTES_MAX);
+    (core.store.side_buffer_bytes() - lent, limit)
+}
+
+/// Whether any writer may have to wait.
+pub(crate) fn holds_writers(core: &Core) -> bool {
+    core.store.side_buffer_bytes() > ALLOWANCE_BYTES_MIN / 2
+        && (core.store.lent_bytes() > allowance(core) / 2 || is_crowded(core))
+}
+
+/// Whether writers will soon have to wait for the side buffers to be drained.
+pub(crate) fn is_urgent(core: &Core) -> bool {
+    let (bytes, limit) = side_buffers(core);
+    bytes > limit / 2
+}
+
+pub(crate) fn is_crowded(core: &Core) -> bool {
+    let (bytes, limit) = side_buffers(core);
+    bytes > limit || is_overdrawn(core, 0)
+}
+
+/// The bytes that snapshots would retain beyond their allowance with so many more.
+pub(crate) fn excess(core: &Core, more: usize) -> usize {
+    (core.store.side_buffer_bytes() + more).saturating_sub(allowance(core))
+}
+
+/// Whether the node would be overdrawn if snapshots retained so many bytes more.
+pub(crate) fn is_overdrawn(core: &Core, more: usize) -> bool {
+    let excess = excess(core, more);
+    let room = match core.memory.limit {
+        0 => core.memory.resident.limit().map_or(usize::MAX, |limit| limit / 4 * 3),
+        maxmemory => maxmemory,
+    };
+    excess > 0 && core.counted_bytes() + excess > room
+}
