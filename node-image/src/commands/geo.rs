@@ -71,6 +71,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -6,
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::MOVABLEKEYS),
         keys: &[KeySpec::one(1, KeyUse::Read), store_key("STORE", 6), store_key("STOREDIST", 6)],
+        find_keys: Some(find_keys::<6>),
         since: "3.2.0",
         summary: "Returns or stores the members within a distance of a point.",
         group: Group::Geo,
@@ -97,6 +98,7 @@ pub const COMMANDS: &[Command] = &[
         arity: -5,
         flags: Flags::WRITE.and(Flags::DENYOOM).and(Flags::MOVABLEKEYS),
         keys: &[KeySpec::one(1, KeyUse::Read), store_key("STORE", 5), store_key("STOREDIST", 5)],
+        find_keys: Some(find_keys::<5>),
         since: "3.2.0",
         summary: "Returns or stores the members within a distance of a member.",
         group: Group::Geo,
@@ -145,3 +147,36 @@ pub const COMMANDS: &[Command] = &[
         ..Command::BLANK
     },
 ];
+
+/// Finds the source and the last destination, which is the one that is written. The options begin
+/// at `FROM`.
+fn find_keys<const FROM: usize>(args: &[&[u8]], visit: &mut dyn FnMut(usize, KeyUse)) -> bool {
+    if args.len() < FROM {
+        return false;
+    }
+    let (mut options, mut destination) = (args.iter().enumerate().skip(FROM), None);
+    while let Some((_, word)) = options.next() {
+        if word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist") {
+            destination = options.next().or(destination);
+        }
+    }
+    visit(1, KeyUse::Read);
+    destination.into_iter().for_each(|(at, _)| visit(at, KeyUse::Overwrite));
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_last_destination_is_the_key() {
+        for (options, expected) in
+            [("ASC", &[1][..]), ("STORE a STORE b", &[1, 9]), ("STOREDIST store ASC", &[1, 7])]
+        {
+            let request = format!("GEORADIUS k 0 0 1 km {options}");
+            let args: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
+            let mut found = Vec::new();
+            assert!(super::find_keys::<6>(&args, &mut |at, _| found.push(at)));
+            assert_eq!(found, expected);
+        }
+    }
+}
