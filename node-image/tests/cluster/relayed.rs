@@ -62,3 +62,18 @@ fn an_idle_worker_outlives_the_replication_link() {
     assert_eq!(primary.ask("RPUSH l job"), "1");
     assert!(worker.read().unwrap().contains("job"));
 }
+
+#[test]
+fn an_idle_client_outlives_the_workers_until_its_replica_has_failed() {
+    let (cluster, _) = shard(&["--cluster-node-timeout", "30000"]);
+    let [primary, replica] = &cluster.nodes[..] else { unreachable!() };
+    let mut idle = worker(primary, replica, "BRPOP first 0");
+    assert_eq!(primary.ask("RPUSH first job"), "1");
+    assert!(idle.read().unwrap().contains("job"));
+    let _worker = worker(primary, replica, "BRPOP l 0");
+    silence(primary, replica);
+    eventually("it is closed", || field(&primary.ask("INFO"), "blocked_clients") == "0");
+    replica.signal("CONT");
+    idle.send(&["PING"]).unwrap();
+    assert_eq!(idle.read().unwrap(), "PONG");
+}

@@ -19,7 +19,7 @@ use crate::engine::core::Core;
 
 /// The silence after which a relay is in doubt, plus one tick: an idle replica reports in those.
 const DOUBT_MS: u64 = 3 * super::reports::PERIOD_MS;
-/// The silence after which its connections are closed. A new replication link takes less.
+/// The silence after which its blocked clients are closed. A new replication link takes less.
 const SILENCE_MS_MAX: u64 = 3000;
 
 /// How a relayed client is connected.
@@ -114,11 +114,17 @@ pub(crate) fn close_orphans(core: &mut Core) {
     // The silence may be this node's own, as after a long script. So it must outlast a call.
     let (now_ms, state) = (core.shared.clock.now_ms(), &mut core.standalone.relayed);
     let checked_ms = std::mem::replace(&mut state.checked_ms, now_ms);
-    state.relays.retain(|_, (_, heard_ms)| checked_ms < *heard_ms + SILENCE_MS_MAX);
+    let is_silent = |heard_ms: u64| checked_ms >= heard_ms + SILENCE_MS_MAX;
+    // A replica without a link sends no reports, but its idle clients and subscribers are well.
+    let is_alive = |id: NodeId| core.routing.node(id).is_some_and(|node| !node.failed);
+    state.relays.retain(|_, (id, heard_ms)| !is_silent(*heard_ms) || is_alive(*id));
     state.early.retain(|_, (.., at_ms)| checked_ms <= *at_ms);
     state.by_source.retain(|_, id| core.clients.get(*id).is_some());
     let is_orphan = |client: &&Client| {
-        client.hop.is_some_and(|hop| !state.relays.contains_key(&hop.generation))
+        client.hop.is_some_and(|hop| {
+            let relay = state.relays.get(&hop.generation);
+            relay.is_none_or(|(_, heard_ms)| is_silent(*heard_ms) && client.blocked.is_some())
+        })
     };
     let orphans: Vec<_> = core.clients.iter().filter(is_orphan).map(|client| client.id).collect();
     if !orphans.is_empty() {
