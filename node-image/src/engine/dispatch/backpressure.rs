@@ -20,7 +20,7 @@ use super::spec::{Command, Flags, KeyUse};
 use crate::engine::clients::ClientId;
 use crate::engine::clients::listeners::awaits_lookup;
 use crate::engine::core::Core;
-use crate::engine::keyspace::memory::retained;
+use crate::engine::keyspace::memory::{replica, retained};
 use crate::engine::{migration, persistence};
 
 /// True when the command must be tried again later.
@@ -42,7 +42,7 @@ fn needs_lookup(core: &Core, id: ClientId, command: &Command, args: &[&[u8]]) ->
 
 /// True when the stream of the primary must not be applied for now.
 pub fn must_stream_wait(core: &Core) -> bool {
-    persistence::is_backlogged(core) || retained::is_crowded(core)
+    persistence::is_backlogged(core) || retained::is_crowded(core) || replica::holds_stream(core)
 }
 
 fn must_not_add(core: &Core, id: ClientId, command: &'static Command, args: &[&[u8]]) -> bool {

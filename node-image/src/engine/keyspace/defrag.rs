@@ -24,6 +24,8 @@ const NOTABLE_PART: usize = 16;
 #[derive(Debug, Default)]
 pub struct Defragmentation {
     run: Option<Defrag>,
+    /// The run does not depend on the configuration.
+    is_forced: bool,
     /// Percent of the time that the run may take.
     share: i64,
     next_look_ms: i64,
@@ -41,6 +43,16 @@ impl Defragmentation {
         if self.run.is_some() { self.next_slice_us / 1000 } else { i64::MAX }
     }
 
+    /// Starts a run that takes as much time as it can get.
+    pub(super) fn force(&mut self) {
+        (self.run, self.share, self.is_forced) = (Some(Defrag::default()), 100, true);
+    }
+
+    /// Whether such a run is in progress.
+    pub(super) fn is_forced(&self) -> bool {
+        self.is_forced
+    }
+
     /// Appends its INFO fields.
     pub fn append_info(&self, out: &mut String) {
         let share = if self.run.is_some() { self.share } else { 0 };
@@ -56,7 +68,7 @@ impl Defragmentation {
 /// Begins a run when it is worth it.
 pub(crate) fn cron(core: &mut Core) {
     let (config, state) = (&core.config, &mut core.memory.defrag);
-    if !config.yes(Name::Activedefrag) {
+    if !config.yes(Name::Activedefrag) && !state.is_forced {
         (state.run, state.waste_bytes) = (None, None);
         return;
     }
@@ -104,6 +116,6 @@ pub(crate) fn on_turn(core: &mut Core) {
     state.next_slice_us = state.next_slice_us.max(core.now_ms * 1000) + period_us;
     if !goes_on {
         allocator::give_back();
-        (state.run, state.next_look_ms) = (None, core.now_ms + LOOK_MS);
+        (state.run, state.is_forced, state.next_look_ms) = (None, false, core.now_ms + LOOK_MS);
     }
 }

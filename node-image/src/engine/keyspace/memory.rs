@@ -15,6 +15,7 @@
 //! The total is computed for INFO and a few times a second. The check before each command reads
 //! only the parts that commands change.
 
+pub(crate) mod replica;
 pub mod resident;
 pub(crate) mod retained;
 
@@ -68,6 +69,7 @@ pub struct Memory {
     pub(crate) counted_before: Option<usize>,
     /// This replica has discarded its data to make room for a full sync.
     pub(crate) has_discarded: bool,
+    replica: replica::Relief,
 }
 
 impl Default for Memory {
@@ -88,6 +90,7 @@ impl Default for Memory {
             client_bytes_max: None,
             counted_before: None,
             has_discarded: false,
+            replica: replica::Relief::default(),
         }
     }
 }

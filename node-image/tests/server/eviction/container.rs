@@ -9,19 +9,43 @@ use crate::harness::{Client, Node, eventually, info};
 const LIMIT_BYTES: u64 = 64 << 20;
 
 fn limited(policy: &str) -> Node {
+    limited_with(policy, &[])
+}
+
+pub(super) fn limited_with(policy: &str, extra: &[&str]) -> Node {
     let limit = LIMIT_BYTES.to_string();
     let limits = ["--holdfast-memory-limit", &limit, "--maxmemory", "48mb"];
     let others = ["--maxmemory-policy", policy, "--save", "", "--rdbcompression", "no"];
-    Node::start(&[&limits[..], &others].concat())
+    Node::start(&[&limits[..], &others, &["--enable-debug-command", "yes"], extra].concat())
 }
 
-fn assert_within_limit(node: &Node, when: &str) {
+pub(super) fn replicate(replica: &Node, primary: &Node) {
+    assert_eq!(replica.client().ask(&format!("REPLICAOF 127.0.0.1 {}", primary.port)), "OK");
+    assert_converges(replica, primary);
+}
+
+pub(super) fn assert_converges(replica: &Node, primary: &Node) {
+    let (mut replica, mut primary) = (replica.client(), primary.client());
+    eventually("the replica has caught up", || {
+        let offset = number(&mut primary, "master_repl_offset");
+        info(&mut replica, "master_link_status") == "up"
+            && number(&mut replica, "master_repl_offset") >= offset
+    });
+}
+
+pub(super) fn digest(node: &Node) -> String {
+    let digest = node.client().ask("DEBUG DIGEST");
+    assert_eq!(digest.len(), 40, "{digest}");
+    digest
+}
+
+pub(super) fn assert_within_limit(node: &Node, when: &str) {
     let peak = peak_bytes(node);
     println!("{when}: {} MB", peak >> 20);
     assert!(peak < LIMIT_BYTES, "{when}: {peak} bytes were resident");
 }
 
-fn write(client: &mut Client, shape: Shape, items: u64) {
+pub(super) fn write(client: &mut Client, shape: Shape, items: u64) {
     let mut writer = Writer::new(shape);
     while writer.items() < items {
         writer.write_some(client);
@@ -30,7 +54,8 @@ fn write(client: &mut Client, shape: Shape, items: u64) {
 
 #[test]
 fn a_cache_whose_values_change_their_size_stays_within_the_limit() {
-    let node = limited("allkeys-random");
+    let (node, replica) = (limited("allkeys-random"), limited("allkeys-random"));
+    replicate(&replica, &node);
     let mut client = node.client();
     write(&mut client, STRINGS_100_KB, 600);
     // In a transaction, so that no stream is evicted between its commands.
@@ -43,6 +68,8 @@ fn a_cache_whose_values_change_their_size_stays_within_the_limit() {
     write(&mut client, STRINGS_100_KB, 1000);
     assert_within_limit(&node, "large values replace small ones");
     assert!(number(&mut client, "used_memory_dataset") > 10 << 20, "it is still a cache");
+    assert_converges(&replica, &node);
+    assert_within_limit(&replica, "its replica");
 }
 
 #[test]
@@ -96,4 +123,26 @@ fn a_replica_that_reads_nothing_is_disconnected_before_the_limit() {
     assert_within_limit(&node, "stalled replica");
     assert_eq!(number(&mut client, "connected_slaves"), 0);
     assert_eq!(client.ask("DBSIZE"), "350");
+}
+
+/// The primary has memory to spare, so it evicts nothing for the gaps. Defragmentation moves
+/// strings, but not the fields of a large hash.
+#[test]
+fn a_replica_gets_rid_of_gaps_that_its_primary_can_afford() {
+    let strings: [Shape; 2] =
+        [|n, _| format!("SET {n} #2000"), |n, _| format!("DEL {}", n * 4 / 3)];
+    let fields: [Shape; 2] =
+        [|n, _| format!("HSET h {n} #2000"), |n, _| format!("HDEL h {}", n * 4 / 3)];
+    for ([add, remove], full_syncs) in [(strings, 1), (fields, 2)] {
+        let primary = limited_with("noeviction", &["--holdfast-memory-limit", "1gb"]);
+        let (replica, mut client) = (limited("noeviction"), primary.client());
+        replicate(&replica, &primary);
+        write(&mut client, add, 20_000);
+        write(&mut client, remove, 15_000);
+        write(&mut client, STRINGS_100_KB, 280);
+        assert_converges(&replica, &primary);
+        assert_within_limit(&replica, "replica");
+        assert_eq!(digest(&replica), digest(&primary));
+        assert_eq!(number(&mut client, "sync_full"), full_syncs);
+    }
 }

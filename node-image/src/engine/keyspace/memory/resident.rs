@@ -8,6 +8,7 @@
 //!   above 17/16 of maxmemory   free pages are returned in the background
 //!   above `soft`               they are returned at once; lagging replicas are disconnected;
 //!                              a replica in a full sync discards its old data;
+//!                              any other replica compacts its heap (`replica.rs`);
 //!                              the effective `maxmemory` falls, down to zero at `hard`
 //!   above `hard`               clients with large buffers are disconnected
 //! ```
@@ -18,7 +19,7 @@
 
 use std::path::Path;
 
-use super::kernel_bytes;
+use super::{kernel_bytes, replica, retained};
 use crate::config::{Name, allocator};
 use crate::engine::clients::Client;
 use crate::engine::core::Core;
@@ -61,9 +62,9 @@ pub(super) fn container_limit() -> Option<usize> {
 /// The thresholds of the resident set. They divide the headroom above `maxmemory`; the last quarter
 /// is left to the program's code, socket buffers and the page cache.
 #[derive(Debug, Clone, Copy)]
-struct Thresholds {
-    soft: usize,
-    hard: usize,
+pub(super) struct Thresholds {
+    pub(super) soft: usize,
+    pub(super) hard: usize,
 }
 
 impl Thresholds {
@@ -171,6 +172,7 @@ pub(crate) fn on_turn(core: &mut Core) {
         memory_limit::make(core);
     }
     memory_limit::on_turn(core);
+    replica::on_turn(core);
 }
 
 /// Ten times a second.
@@ -189,8 +191,18 @@ pub(crate) fn cron(core: &mut Core) {
 }
 
 /// Pages of the program's file are left out: the kernel can drop them.
-fn resident_bytes() -> usize {
+pub(super) fn resident_bytes() -> usize {
     kernel_bytes("/proc/self/status", "RssAnon:") as usize
+}
+
+/// Whether the process can grow by so many bytes without being killed.
+pub(crate) fn has_room(core: &Core, bytes: usize) -> bool {
+    let Some(limit) = core.memory.resident.limit else { return true };
+    let fits = || resident_bytes() + bytes <= limit - limit / 32;
+    fits() || {
+        allocator::give_back_now();
+        fits()
+    }
 }
 
 fn sample(core: &mut Core) {
@@ -219,6 +231,9 @@ fn sample(core: &mut Core) {
         state.floor = resident;
     }
     allocator::release_on_free(is_above(resident, 8));
+    if let Some(marks) = marks {
+        replica::on_sample(core, marks, resident, step);
+    }
     if let Some(marks) = marks.filter(|marks| resident > marks.soft) {
         relieve(core, marks, resident);
     }
@@ -235,6 +250,11 @@ fn relieve(core: &mut Core, marks: Thresholds, resident: usize) {
         buffers += client.counted_bytes;
         evictable += if client.no_evict { 0 } else { client.counted_bytes.min(client.claims) };
     }
+    // A large script's effects, and old values beyond their allowance, are soon gone by themselves.
+    let file_bytes = core.shared.stats.aof_waiting_bytes.get() as usize;
+    buffers += core.log.surplus_bytes()
+        + file_bytes.saturating_sub(core.memory.allowance(usize::MAX))
+        + retained::excess(core, 0);
     let (maxmemory, state) = (core.memory.limit, &mut core.memory.resident);
     state.is_tight = true;
     state.reduction = marks.reduction(resident.saturating_sub(buffers), maxmemory);

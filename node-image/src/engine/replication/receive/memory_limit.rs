@@ -10,7 +10,7 @@ use crate::config::Name;
 use crate::engine::core::Core;
 use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence;
-use crate::engine::replication::link::Stage;
+use crate::engine::replication::link::{self, Stage};
 use crate::engine::replication::{feed, fresh_id};
 
 /// Returns the memory used by the keys received so far in a full sync.
@@ -27,6 +27,13 @@ pub(crate) fn make(core: &mut Core) {
     if following.is_some_and(|link| link.receiving_bytes().is_some()) && !core.store.is_empty() {
         discard(core);
     }
+}
+
+/// Asks for a full sync, which replaces a fragmented heap. The data stays until the sync begins.
+pub(crate) fn rebuild(core: &mut Core) {
+    core.replication.history.fork(fresh_id(), core.log.end());
+    feed::close_all(core);
+    link::fail(core, "fragmentation nears the memory limit; requesting a full synchronization");
 }
 
 /// Clears `has_discarded` once the node has data again or is no longer a replica.
