@@ -78,6 +78,20 @@ pub struct Unit {
     bytes: Vec<u8>,
     loose: bool,
     is_void: bool,
+    /// Some changes were left out, so the effects do not lead to the current values.
+    is_partial: bool,
+    pub(crate) growth: Growth,
+}
+
+/// What `engine/dispatch/large_unit.rs` remembers about a script or a transaction.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Growth {
+    /// The size of the data and the unit at which the memory is checked next.
+    pub(crate) check_at: Option<usize>,
+    /// The size of the unit after its last compaction.
+    pub(crate) compacted_bytes: usize,
+    /// More writes would exceed the memory limit.
+    pub(crate) is_at_limit: bool,
 }
 
 impl Unit {
@@ -134,6 +148,7 @@ impl Unit {
     pub fn forget_since(&mut self, mark: UnitMark) {
         let Some(first) = self.effects.get(mark.effects) else { return };
         let begin = first.bytes.start;
+        self.is_partial = true;
         let since = self.bytes.split_off(begin);
         self.loose = mark.loose || mark.effects == 0;
         for mut effect in self.effects.split_off(mark.effects) {
@@ -146,6 +161,41 @@ impl Unit {
             }
         }
         self.loose &= !self.effects.is_empty();
+    }
+
+    /// Prepares for the next unit of work.
+    pub(crate) fn reset(&mut self) {
+        (self.is_partial, self.growth) = (false, Growth::default());
+    }
+
+    /// Whether the effects describe all changes of the unit.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.is_partial
+    }
+
+    /// The memory that the effects use.
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(self.effects.as_slice())
+    }
+
+    /// The effects with their encoded requests.
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Effect, &[u8])> {
+        let request = |effect: &Effect| self.bytes.get(effect.bytes.clone()).unwrap_or_default();
+        self.effects.iter().map(move |effect| (effect, request(effect)))
+    }
+
+    /// Keeps the effects whose index is accepted. Returns the encoded size of the others. No
+    /// [`UnitMark`] stays valid.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(usize) -> bool) -> usize {
+        let (mut indexes, mut end, before) = (0.., 0, self.bytes.len());
+        self.effects.retain(|_| indexes.next().is_some_and(&keeps));
+        for effect in &mut self.effects {
+            self.bytes.copy_within(effect.bytes.clone(), end);
+            effect.bytes = end..end + effect.bytes.len();
+            end = effect.bytes.end;
+        }
+        self.bytes.truncate(end);
+        before - end
     }
 
     /// Keeps the whole unit out of the log, including effects added later.
@@ -278,6 +328,10 @@ impl EffectLog {
         }
         if several {
             self.append(EntryKind::Bracket, first_db, None, b"*1\r\n$4\r\nEXEC\r\n");
+        }
+        if several && unit.bytes.len() > self.room_bytes() {
+            // The readers of the log are about to need as much.
+            *unit = Unit::default();
         }
         unit.effects.clear();
         unit.bytes.clear();

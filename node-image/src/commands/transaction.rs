@@ -10,7 +10,7 @@ use super::{Command, CommandError, Ctx, Flags, Group, KeySpec, KeyUse, Origin, O
 use crate::engine::acl;
 use crate::engine::clients::{ClientId, Multi, watch};
 use crate::engine::core::Core;
-use crate::engine::dispatch::{self, Call, keys};
+use crate::engine::dispatch::{self, Call, keys, large_unit};
 
 #[doc(hidden)]
 pub use crate::compat::commands_transaction::*;
@@ -118,6 +118,9 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     for (command, args) in multi.queued {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         run_queued(ctx, command, &args);
+        if ctx.origin == Origin::Client {
+            large_unit::after_command(ctx.core);
+        }
     }
     Ok(Outcome::Done)
 }

@@ -420,6 +420,7 @@ impl Core {
             replication::marks::before_effects(self);
             self.log.append_unit(&mut self.unit);
         }
+        self.unit.reset();
         self.current_slot = None;
     }
 

@@ -17,6 +17,7 @@ mod fast_path;
 pub mod from_script;
 mod input;
 pub mod keys;
+pub(crate) mod large_unit;
 mod prefetch;
 mod replay;
 mod script_flags;

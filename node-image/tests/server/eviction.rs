@@ -1,6 +1,8 @@
 //! Eviction: which keys are evicted, who is notified, and which writes are refused.
 
 mod container;
+mod large_keys;
+mod large_scripts;
 mod shapes;
 
 use holdfast_wire::resp::value::Value;

@@ -85,6 +85,10 @@ impl Node {
         self.server.exit_code()
     }
 
+    pub(crate) fn freeze(&self, is_frozen: bool) {
+        self.server.signal(if is_frozen { "STOP" } else { "CONT" });
+    }
+
     pub(crate) fn is_running(&mut self) -> bool {
         self.server.is_running()
     }

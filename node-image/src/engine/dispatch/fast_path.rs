@@ -250,7 +250,7 @@ fn are_in(core: &mut Core, db: usize, slot: Slot, command: &Command, args: &[&[u
 /// replicas, recent replicas (or nodes that recently shared this node's primary), or anything
 /// waiting for the first write. A new reader starts at the end of the log, so without a reader
 /// effects only need to be counted, not written.
-fn is_log_read(core: &Core) -> bool {
+pub(super) fn is_log_read(core: &Core) -> bool {
     core.persistence.reads_log()
         || core.config.yes(crate::config::Name::HoldfastLogMarks)
         || core.replication.keeps_backlog(core.now_ms, &core.config)

@@ -9,7 +9,7 @@ use holdfast_wire::slot::{Slot, key_slot};
 
 use super::context::{Origin, Outcome};
 use super::spec::{Command, Flags};
-use super::{Call, keys, run, write_timeout_reply};
+use super::{Call, keys, large_unit, run, write_timeout_reply};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::replication::receive::memory_limit;
@@ -53,6 +53,9 @@ const BEING_HANDED_OVER: CommandError =
     CommandError::new("TRYAGAIN The slot of a key is being transferred to another node");
 const CROSS_SLOTS: CommandError =
     CommandError::new("ERR Script attempted to access keys that do not hash to the same slot");
+const AT_MEMORY_LIMIT: CommandError = CommandError::new(
+    "OOM The script's writes have reached the memory limit of the node. Write less in one script.",
+);
 
 fn find(core: &Core, args: &[&[u8]]) -> Result<&'static Command, CommandError> {
     let command = core.commands.find_request(args).ok_or(UNKNOWN)?;
@@ -119,6 +122,9 @@ fn call_found(
     if !rules.replicates {
         core.unit.forget_since(kept);
     }
+    if client_asks && (writes || command.flags.has(Flags::MAY_REPLICATE)) {
+        large_unit::after_command(core);
+    }
     match outcome {
         Outcome::Done => Ok(()),
         Outcome::Block(block) | Outcome::BlockAs(block, _) => {
@@ -137,7 +143,11 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
     if !command.flags.has(Flags::STALE) && memory_limit::refuses_stale_reads(core) {
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }
-    // A script that has begun to write is not stopped half-way.
+    let grows = command.flags.has(Flags::DENYOOM) || command.flags.has(Flags::MAY_REPLICATE);
+    if grows && core.unit.growth.is_at_limit {
+        return Err(AT_MEMORY_LIMIT);
+    }
+    // Nothing else stops a script that has begun to write half-way.
     if rules.wrote {
         return Ok(());
     }

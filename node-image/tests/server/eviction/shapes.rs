@@ -115,7 +115,7 @@ impl Writer {
         Self { shape, random: Random::new(19), next: 0 }
     }
 
-    /// Sends one pipeline. Returns false when the node is out of memory.
+    /// Sends one pipeline. Returns false when the node is out of memory, or the slot has moved.
     pub(super) fn write_some(&mut self, client: &mut Client) -> bool {
         let (mut bytes, mut count) = (Vec::new(), 0);
         while bytes.len() < 32 << 10 && count < 200 {
@@ -135,7 +135,8 @@ impl Writer {
         client.send_raw(&bytes);
         let replies: Vec<String> = (0..count).map(|_| text(&client.receive())).collect();
         let error = replies.iter().find(|reply| reply.starts_with('-'));
-        assert!(error.is_none_or(|error| error.starts_with("-OOM")), "{error:?}");
+        let is_expected = |error: &String| error.starts_with("-OOM") || error.starts_with("-MOVED");
+        assert!(error.is_none_or(is_expected), "{error:?}");
         error.is_none()
     }
 
