@@ -68,7 +68,12 @@ pub(super) fn liveness_of(
         }
         Some(pod) if topology.members.values().any(|member| member.pod.uid == pod.uid) => {
             let evidence = Some(format!("{} now runs a different node", pod.name));
-            Liveness { evidence, for_ms: answering_for_ms(pod), ..unknown }
+            // It ran in an earlier container of this pod, and nodes.conf was lost. Members forget
+            // an address at which a different node answers.
+            let ran_here = heard.addresses.iter().all(|ip| ip.is_empty() || *ip == pod.ip);
+            let ended = pod.container.ended.as_ref().filter(|_| ran_here && !heard.connected);
+            let proof = ended.map(container_proof);
+            Liveness { evidence, proof, for_ms: answering_for_ms(pod), ..unknown }
         }
         Some(pod) if pod.container.running_id.is_empty() && pod.container.ended.is_some() => {
             by_its_pod(pod, heard, topology, observed)

@@ -14,7 +14,7 @@ use crate::memory_policy::{connect, secret};
 use crate::operator::Operator;
 use crate::{PATIENCE, all, clusters, kubernetes, until_ready, wish};
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
         assert!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
@@ -22,13 +22,13 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-fn reason(api: &Api, kind: &str) -> String {
+pub(crate) fn reason(api: &Api, kind: &str) -> String {
     let cluster = all(api, &clusters()).remove(0);
     let found = items(&cluster, &["status", "conditions"]).iter().find(|one| one["type"] == kind);
     text(found.unwrap(), &["reason"]).to_owned()
 }
 
-fn delete(api: &Api, kind: &TypeId, name: &str) {
+pub(crate) fn delete(api: &Api, kind: &TypeId, name: &str) {
     let target = Target::new(kind, "default", name);
     let options = DeleteOptions { grace_seconds: Some(0), ..DeleteOptions::default() };
     api.write(|store, at_ms| store.delete(&target, &options, &Context::new(at_ms, "test")))

@@ -6,6 +6,7 @@
 
 mod backup;
 mod certificate_policy;
+mod damaged_files;
 mod failing_api;
 mod fake_nodes;
 mod foreign_objects;

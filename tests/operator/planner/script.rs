@@ -53,6 +53,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "old-nodes" => world.has_old_nodes = true,
         "kill" => world.kill(rest, true),
         "restart" => world.kill(rest, false),
+        "lose-identity" => world.lose_identity(rest),
         "mend" => world.pods.get_mut(rest).unwrap().broken = false,
         "silence" => world.pods.get_mut(rest).unwrap().silenced = true,
         "heal" => world.pods.get_mut(rest).unwrap().silenced = false,

@@ -322,6 +322,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         then: &[(0, |world| world.kill("cache-0-0", false))],
     },
     Scenario {
+        name: "a primary loses nodes.conf",
+        before: two_shards,
+        then: &[(0, |world| world.lose_identity("cache-0-0"))],
+    },
+    Scenario {
         name: "a primary's pod is deleted",
         before: three_shards,
         then: &[(0, |world| world.pods.get_mut("cache-1-0").unwrap().deleting = true)],

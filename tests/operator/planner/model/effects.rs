@@ -369,10 +369,11 @@ impl World {
         if !node.known.contains_key(&primary) {
             return Err("it does not know the primary".into());
         }
-        if node.primary.is_none() && (!node.slots.is_empty() || !node.keyed.is_empty()) {
+        let may_have_keys = node.primary.is_some() || node.has_orphaned_data();
+        if !may_have_keys && (!node.slots.is_empty() || !node.keyed.is_empty()) {
             return Err("it holds slots or keys".into());
         }
-        if node.primary.is_some() && self.is_last_copy(id) {
+        if may_have_keys && self.is_last_copy(id) {
             self.violations.push(format!("{on} dropped the last copy to follow another"));
         }
         let node = self.nodes.get_mut(&id).unwrap();

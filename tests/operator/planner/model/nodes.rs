@@ -27,6 +27,8 @@ pub(crate) struct Node {
     /// Its files are gone, so it can never come back.
     pub(crate) gone: bool,
     pub(crate) lame: bool,
+    /// It began with the keys of a node whose nodes.conf was lost.
+    pub(crate) is_heir: bool,
     /// A boot state in which it responds but does not serve, until the test clears it.
     pub(crate) boot: Option<BootState>,
     pub(crate) pod: String,
@@ -69,6 +71,12 @@ pub(crate) struct Node {
     pub(crate) mode: holdfast_wire::state::ClientMode,
 }
 
+impl Node {
+    pub(super) fn has_orphaned_data(&self) -> bool {
+        self.is_heir && self.primary.is_none() && self.slots.is_empty() && !self.keyed.is_empty()
+    }
+}
+
 fn id_of(number: u64) -> NodeId {
     format!("{number:040x}").parse().unwrap()
 }
@@ -79,6 +87,17 @@ impl World {
         self.nodes.insert(id, Node::default());
         self.restart_node(id, pod, number);
         id
+    }
+
+    /// The process crashes, and the next one finds the data but no nodes.conf.
+    pub(crate) fn lose_identity(&mut self, pod: &str) {
+        self.kill(pod, false);
+        let old = self.node_in(pod).unwrap();
+        old.gone = true;
+        let heir = Node { keyed: std::mem::take(&mut old.keyed), is_heir: true, ..Node::default() };
+        let id = id_of(self.fresh());
+        self.nodes.insert(id, heir);
+        self.volumes.get_mut(&format!("data-{pod}")).unwrap().1 = Some(id);
     }
 
     /// A process starts with this identity; without a volume or persistence its keys are gone.

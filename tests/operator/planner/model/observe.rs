@@ -195,7 +195,10 @@ impl World {
             role,
             primary_id: node.primary.map(|id| id.to_string()).unwrap_or_default(),
             link_up: node.link_up,
-            has_copy: node.primary.map(|_| node.has_copy),
+            has_copy: node
+                .primary
+                .map(|_| node.has_copy)
+                .or(node.has_orphaned_data().then_some(true)),
             copy_is_of_this_life: node.primary.filter(|_| node.has_copy).map(|_| node.had_stream),
             owes_file: node.owes_file,
             owes_snapshot: (!self.has_old_nodes).then_some(node.owes_snapshot),
