@@ -14,7 +14,7 @@ mod status;
 mod support;
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -156,15 +156,20 @@ struct Addresses {
 const PROBED_PORTS: [u16; 2] = [crate::resources::CLIENT_PORT, crate::resources::CONTROL_PORT];
 
 impl Addresses {
-    /// The next free address of 127.10.0.0/16.
-    fn take(&mut self) -> Ipv4Addr {
+    /// The next free address of 127.10.0.0/16. The socket reserves it against other instances while
+    /// no container listens there.
+    fn take(&mut self) -> (Ipv4Addr, UdpSocket) {
         loop {
             self.next = self.next.wrapping_add(1);
             let [high, low] = self.next.to_be_bytes();
             let address = Ipv4Addr::new(127, 10, high, low);
             let is_free = |port| TcpListener::bind((address, port)).is_ok();
-            if low != 0 && low != 255 && PROBED_PORTS.into_iter().all(is_free) {
-                return address;
+            if low != 0
+                && low != 255
+                && let Ok(reservation) = UdpSocket::bind((address, PROBED_PORTS[0]))
+                && PROBED_PORTS.into_iter().all(is_free)
+            {
+                return (address, reservation);
             }
         }
     }

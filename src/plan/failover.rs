@@ -396,12 +396,13 @@ fn copy_may_come_back(
     })
 }
 
-/// The proof that the pod is gone, if it had no volume or another node has that volume's data.
+/// For a cluster without volumes, the proof that the pod is gone and its data with it.
 fn lost_with_its_pod(context: &Context<'_>, heard: &ReportedNode) -> Option<Proof> {
-    let successor = heard.place.and_then(|(shard, ordinal)| context.member_at(shard, ordinal));
-    let is_inherited = successor.is_some_and(|one| one.state.has_orphaned_data());
-    replaced(heard, &context.topology, context.observed)
-        .filter(|_| context.cluster.storage.is_none() || is_inherited)
+    if context.cluster.storage.is_some() {
+        None
+    } else {
+        replaced(heard, &context.topology, context.observed)
+    }
 }
 
 fn is_proven_gone(context: &Context<'_>, heard: &ReportedNode) -> bool {

@@ -40,7 +40,7 @@ const STOP_GRACE: Duration = Duration::from_secs(5);
 /// Runs until the pod is gone and its process has exited. Returns the pod's UID.
 pub(super) async fn run_pod(kubelet: Arc<Kubelet>, pod: Arc<Value>) -> String {
     let uid = object::uid(&pod).to_owned();
-    let address = match kubelet.addresses.lock() {
+    let (address, _reservation) = match kubelet.addresses.lock() {
         Ok(mut addresses) => addresses.take(),
         Err(broken) => broken.into_inner().take(),
     };
