@@ -325,8 +325,8 @@ fn without_copy(context: &Context<'_>, down: &FailedPrimary<'_, '_>, about: &str
     if let Some((holder, empty)) = holder.zip(topology.replicas_of(down.id).next()) {
         let (holder, empty) = (&holder.pod.name, &empty.pod.name);
         let message = format!(
-            "{holder} has the last copy but has lost nodes.conf; to go on with it, delete the claim \
-             and the pod of the empty replica {empty}"
+            "{holder} has the last copy but has lost nodes.conf; to go on with it, delete the \
+             claim and the pod of the empty replica {empty}"
         );
         plan.wait(WaitingFor::LostSlots, about, message);
     } else if context.cluster.data_loss_policy == DataLossPolicy::Block {

@@ -20,6 +20,7 @@
 //! runs without answering, or if members are connected to a later process. Then nothing is proven.
 
 use holdfast_wire::id::NodeId;
+use holdfast_wire::state::NodeState;
 
 use super::step::Proof;
 use super::topology::{ReportedNode, Topology};
@@ -72,7 +73,9 @@ pub(super) fn liveness_of(
             // an address at which a different node answers.
             let ran_here = heard.addresses.iter().all(|ip| ip.is_empty() || *ip == pod.ip);
             let ended = pod.container.ended.as_ref().filter(|_| ran_here && !heard.connected);
-            let proof = ended.map(container_proof);
+            let has_its_volume = pod.view.state().is_some_and(NodeState::has_orphaned_data);
+            let by_volume = || replaced(heard, topology, observed).filter(|_| has_its_volume);
+            let proof = ended.map(container_proof).or_else(by_volume);
             Liveness { evidence, proof, for_ms: answering_for_ms(pod), ..unknown }
         }
         Some(pod) if pod.container.running_id.is_empty() && pod.container.ended.is_some() => {
@@ -199,8 +202,8 @@ fn runs_again(
         || replicas.any(|replica| replica.state.link_up && replica.for_ms < silent_ms)
 }
 
-/// For a cluster without volumes, proof that another node has long been running under this node's
-/// pod name. The data is deleted with the pod, so only its last clients matter. While a member is
+/// Proof that another node has long been running under this node's pod name. It applies where the
+/// data went with the pod or to that node, so only its last clients matter. While a member is
 /// still connected to it, the wait covers the longest time that a process can outlive its pod.
 pub(super) fn replaced(
     heard: &ReportedNode,

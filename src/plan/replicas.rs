@@ -2,8 +2,8 @@
 //!
 //! Scaling down never removes the primary or the last synced copy. A primary in a pod that is to be
 //! removed switches over first. A node that restarted empty is treated as a new replica. A node
-//! that holds keys or slots of its own is never made a replica. Keys that have lost their nodes.conf
-//! are given up once another node serves the shard.
+//! that holds keys or slots of its own is never made a replica. Keys that have lost their
+//! nodes.conf are given up once another node serves the shard.
 
 use super::step::{FailoverMode, Step};
 use super::storage::stateful_sets::former_pods;

@@ -50,7 +50,7 @@ impl Facts<'_, '_> {
         let is_edited = standing.observed_generation != self.cluster.generation;
         self.operation_kind().filter(|_| !is_advancing && !is_edited)?;
         let began: Timestamp = standing.operation.as_ref()?.started_at.parse().ok()?;
-        let crashing = self.observed.pods.iter().find(|pod| {
+        let crashing = self.observed.pods.iter().chain(&self.observed.arbiters).find(|pod| {
             let container = &pod.container;
             !container.waiting_reason.is_empty()
                 && container.restarts >= RESTARTS_MAX
@@ -66,6 +66,9 @@ impl Facts<'_, '_> {
                     ". If a file is damaged, delete the claim and the pod: {other} has the data"
                 )
             });
+            let is_arbiter = self.observed.arbiters.iter().any(|one| one.uid == pod.uid);
+            let remedy =
+                if is_arbiter { ". If a file is damaged, delete the pod" } else { &remedy };
             return Some(format!(
                 "the node in {name} keeps exiting; for the cause, run kubectl logs -n {namespace} \
                  {name}{remedy}"

@@ -144,8 +144,8 @@ impl Terms {
 }
 
 impl Node {
-    /// Declares that the data on disk belongs to a node whose nodes.conf is lost. This node may then
-    /// become a replica although it has keys. Call it before the first event.
+    /// Declares that the data on disk belongs to a node whose nodes.conf is lost. This node may
+    /// then become a replica although it has keys. Call it before the first event.
     pub fn note_orphaned_data(&mut self) {
         self.reigns.has_orphaned_data = true;
     }

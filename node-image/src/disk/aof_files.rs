@@ -269,9 +269,7 @@ impl AofSet {
         at(&directory, fs::create_dir_all(&directory))?;
         at(&directory, durable::sync_directory_of(&directory))?;
         if let Some(manifest) = &manifest {
-            if manifest.increments.is_empty() {
-                leftovers::set_aside_except(&names, manifest.base.as_ref())?;
-            }
+            leftovers::set_aside_except(&names, Some(manifest))?;
             leftovers::remove(&names, manifest);
             at(&directory, durable::remove(&names.condemned()))?;
         }

@@ -193,6 +193,10 @@ impl Writer {
         }
         let replaced = self.replace(text);
         let is_there = replaced.is_ok();
+        if is_there && self.creating.is_none() {
+            // It is outdated now, and `repair` would lose the latest votes with it.
+            let _ = std::fs::remove_file(journal::path_of(&self.path));
+        }
         self.answer(*ticket, replaced);
         if is_there {
             self.unjournaled = Some(persist.clone());

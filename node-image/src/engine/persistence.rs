@@ -220,7 +220,8 @@ pub fn names(config: &Config) -> AofNames {
         directory: config.text(Name::Appenddirname).to_owned(),
         stem: config.text(Name::Appendfilename).to_owned(),
         snapshot: config.text(Name::Dbfilename).to_owned(),
-        plain_base: !config.yes(Name::AofUseRdbPreamble),
+        // Only an RDB base records its offset, by which a durable node notices a rollback.
+        plain_base: !config.yes(Name::AofUseRdbPreamble) && !config.is_durable(),
     }
 }
 

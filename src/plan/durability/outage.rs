@@ -35,6 +35,8 @@ pub(crate) struct Outage<'t, 'a> {
     missing: Vec<String>,
     /// The pod of an in-sync copy that responds, but cannot write to its disk.
     faulty: Option<&'t str>,
+    /// A node that has data but has lost nodes.conf, and so cannot be the candidate.
+    orphan: Option<&'t Member<'a>>,
 }
 
 impl Outage<'_, '_> {
@@ -59,6 +61,13 @@ impl Outage<'_, '_> {
             format!("no in-sync copy responds. Bring {} back with its volume", missing.join(" or "))
         };
         let Some(candidate) = self.candidate else { return cause };
+        let cause = self.orphan.map_or(cause.clone(), |orphan| {
+            format!(
+                "{cause}. {} (keys: {}) has lost nodes.conf but may have the newest data; to keep \
+                 that, delete the claims and the pods of the shard's other nodes",
+                orphan.pod.name, orphan.state.keys
+            )
+        });
         format!(
             "{cause}. To go on with {} (keys: {}) and lose the writes that it lacks, run \
              kubectl holdfast accept-data-loss -n {} {} --shard {shard}",
@@ -155,6 +164,7 @@ fn outage<'t, 'a>(
         may_regain_voters,
         candidate,
         faulty: faulty.map(|one| one.pod.name.as_str()),
+        orphan: members.iter().copied().find(|one| one.state.has_orphaned_data()),
         fingerprint: format!("{shard}-{:016x}", fnv64(format!("{state:?}").as_bytes())),
         missing,
     })

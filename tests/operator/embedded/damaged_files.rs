@@ -148,7 +148,7 @@ async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damag
         false => ("persistence", "snapshot", "BGSAVE"),
     };
     spec[field] = json!({"mode": mode});
-    wish(api, "cache", spec);
+    wish(api, "cache", spec.clone());
     let pod = match role {
         "primary" => "cache-0-0",
         "replica" => "cache-0-1",
@@ -170,15 +170,22 @@ async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damag
     write(api, 1, Some(save)).await;
     write(api, 2, None).await;
     crash(&dir, files, damage, &older);
-    until("the operator to notice", || status(api)["phase"] != "Ready").await;
+    let container = || object(api, &pods(), pod).unwrap()["status"]["containerStatuses"][0].clone();
+    until("the restart", || container()["restartCount"] != 0).await;
     let asks = || status(api).to_string().contains("delete the claim and the pod");
-    until("the outcome", || asks() || is_whole(api, is_durable, 3 * KEYS)).await;
+    let heals = || container()["ready"] == true && is_whole(api, is_durable, 3 * KEYS);
+    until("the outcome", || asks() || heals()).await;
     let has_asked = asks();
     if has_asked {
         delete(api, &TypeId::new("", "persistentvolumeclaims"), &format!("data-{pod}"));
         delete(api, &pods(), pod);
         until("the repair", || is_whole(api, is_durable, 3 * KEYS)).await;
     }
+    // The status may be from before the crash, unless it is that of a new generation.
+    spec["deletionPolicy"] = json!("Protect");
+    wish(api, "cache", spec);
+    until_ready(api, || ()).await;
+    until("a fresh status", || is_whole(api, is_durable, 3 * KEYS)).await;
     assert_eq!(reason(api, "DataLost"), "NoLossRecorded");
     has_asked
 }
@@ -186,9 +193,12 @@ async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damag
 /// The status is good, and both nodes have all keys.
 fn is_whole(api: &Api, is_durable: bool, keys: u32) -> bool {
     let (status, infos) = (status(api), ["cache-0-0", "cache-0-1"].map(|pod| info(api, pod)));
-    let is_true = |one: &Value| one["type"] == "Durable" && one["status"] == "True";
+    let is_true = |kind: &str| {
+        let conditions = items(&status, &["conditions"]);
+        conditions.iter().any(|one| one["type"] == kind && one["status"] == "True")
+    };
     status["phase"] == "Ready"
-        && (!is_durable || items(&status, &["conditions"]).iter().any(is_true))
+        && (!is_durable || is_true("Durable") && is_true("QuorumSize"))
         && infos.iter().all(|info| info.contains(&format!("keys={keys},")))
         && infos.iter().any(|info| info.contains("master_link_status:up"))
 }

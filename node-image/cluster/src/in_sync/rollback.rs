@@ -111,14 +111,16 @@ impl Node {
         if shard == self.shard && self.is_member() && !self.wants_to_leave() {
             let loaded = state.check.as_ref().map(|check| check.log_end.unwrap_or(0));
             extent.log_end = loaded.unwrap_or(self.facts.offset);
-            extent.is_pending = !self.facts.commit.has_file
-                || self.config.replica_no_failover && !self.is_primary();
+            extent.is_pending = extent.log_end > 0
+                && (!self.facts.commit.has_file
+                    || self.config.replica_no_failover && !self.is_primary());
         }
         extent
     }
 
     pub(super) fn on_log_extent(&mut self, packet: &Packet, extent: LogExtent) {
         self.learn_commit_point(packet.shard, extent.committed);
+        let is_listed = self.record().is_some_and(|record| record.member(packet.sender).is_some());
         let check = self.in_sync.rollback.check.as_mut();
         let Some(check) = check.filter(|_| packet.shard == self.shard) else { return };
         check.answered.insert(packet.sender);
@@ -128,6 +130,9 @@ impl Node {
             if *end > check.log_end.unwrap_or(0) {
                 check.waits_until = self.now.plus(SILENCE_MS);
             }
+        } else if is_listed && extent.log_end == 0 {
+            // It is still loading its files.
+            check.waits_until = self.now.plus(SILENCE_MS);
         }
     }
 
@@ -171,10 +176,13 @@ impl Node {
     pub(super) fn may_trust_own_log(&self) -> bool {
         let Some(check) = &self.in_sync.rollback.check else { return true };
         let is_overdue = self.now >= check.waits_until;
-        let is_alone = self.record().is_none_or(|record| record.members.len() == 1);
+        // One other copy has every committed write. A member that has lost its data reports 0.
+        let members = self.record().map_or(0, |record| record.members.len());
+        let is_compared = self.other_log_ends(check).any(|end| end > 0)
+            || self.other_log_ends(check).count() + 1 >= members;
         !self.lacks_commits(check)
             && !self.has_shorter_log()
-            && (is_overdue || is_alone || self.other_log_ends(check).next().is_some())
+            && (is_overdue || is_compared)
             && (self.has_heard_voters(check) || is_overdue && self.leases.shown.allows(self.now))
     }
 

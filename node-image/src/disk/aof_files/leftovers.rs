@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!   incomplete (temp-...)                         -> removed at startup
-//!   numbered above the set, never in a manifest   -> removed at startup
+//!   a base numbered above the set                 -> removed at startup
 //!   part of a set whose manifest is missing       -> kept under another name
-//!   increments that a truncated manifest omits    -> the same
+//!   increments numbered above the set             -> the same
 //!   a set older than the RDB file                 -> removed when that file is written
 //! ```
 //!
@@ -14,7 +14,7 @@
 use std::fs::{self, DirEntry};
 use std::io;
 
-use holdfast_store::aof::{AofFile, FileKind, Manifest};
+use holdfast_store::aof::{FileKind, Manifest};
 
 use super::{AofError, AofNames, at, read};
 use crate::base::clock::unix_ms;
@@ -38,8 +38,8 @@ pub(super) fn set_aside(names: &AofNames) -> Result<(), AofError> {
     set_aside_except(names, None)
 }
 
-/// The same for a manifest that lists only this base, and may have lost its other lines.
-pub(super) fn set_aside_except(names: &AofNames, base: Option<&AofFile>) -> Result<(), AofError> {
+/// The same for the increments after those of this manifest, which may have lost its last lines.
+pub(super) fn set_aside_except(names: &AofNames, set: Option<&Manifest>) -> Result<(), AofError> {
     let directory = names.path("");
     for entry in at(&directory, entries(names))? {
         let name = entry.file_name();
@@ -48,7 +48,11 @@ pub(super) fn set_aside_except(names: &AofNames, base: Option<&AofFile>) -> Resu
             continue;
         };
         let path = entry.path();
-        let is_spared = base.is_some_and(|base| base.name == name || !name.ends_with("incr.aof"));
+        let is_spared = set.is_some_and(|set| {
+            let last = set.increments.last().map_or(0, |file| file.seq);
+            let part = part_of_set(&names.stem, name);
+            !matches!(part, Some((FileKind::Increment, seq)) if seq > last)
+        });
         if is_spared || at(&path, entry.metadata())?.len() == 0 {
             continue;
         }
