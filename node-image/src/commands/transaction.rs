@@ -118,7 +118,7 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
     for (command, args) in multi.queued {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         run_queued(ctx, command, &args);
-        if ctx.origin == Origin::Client {
+        if command.is_write() {
             large_unit::after_command(ctx.core);
         }
     }

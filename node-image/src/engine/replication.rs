@@ -55,6 +55,7 @@ use crate::messages::reply::CommandError;
 use history::{History, StreamId};
 
 pub use info::append_info;
+pub(crate) use sync::lent_to_observers;
 pub use sync::{cancel_snapshots, is_congested, on_snapshot_ended, on_snapshot_piece};
 pub use wait::{ask_for_acks, has_lagging, log_lagging};
 

@@ -254,7 +254,7 @@ impl Hash {
         let Some(field) = fields.find_mut(hash, name) else { return false };
         let (had_ms, has_ms) = (field.deadline_ms(), expiry_ms.unwrap_or(NEVER));
         let before = field.heap_bytes();
-        field.element().before_drop();
+        field.before_drop();
         *field = Field::new(hash, name, field.value(), has_ms);
         let after = field.heap_bytes();
         fields.resized_item(before, after);
@@ -317,7 +317,7 @@ impl Hash {
                         let before = field.heap_bytes();
                         let had_ms = field.deadline_ms();
                         let has_ms = if keep { had_ms } else { NEVER };
-                        field.element().before_drop();
+                        field.before_drop();
                         *field = Field::new(hash, name, Text::Bytes(value), has_ms);
                         let after = field.heap_bytes();
                         fields.resized_item(before, after);

@@ -39,6 +39,8 @@ const INTEGER_MAX: f64 = (i64::MAX / 2) as f64;
 
 /// The tree shares the name. The table counts its memory.
 impl Item for Entry {
+    const REFERENCES: u32 = 2;
+
     fn element(&self) -> &Element {
         &self.name
     }

@@ -46,8 +46,16 @@ const SPLIT_LOAD: usize = 8;
 
 /// What a table holds.
 pub(crate) trait Item: Clone {
+    /// The references that one collection has to the element.
+    const REFERENCES: u32 = 1;
+
     /// The element that has its name, and was created with the hash of that name.
     fn element(&self) -> &Element;
+
+    /// Call before a write drops it: a clone of the collection may keep it allocated.
+    fn before_drop(&self) {
+        self.element().before_drop(Self::REFERENCES);
+    }
 
     /// What identifies it.
     fn name(&self) -> &[u8] {
@@ -246,7 +254,7 @@ impl<T: Item> Table<T> {
             }
             item
         });
-        item.element().before_drop();
+        item.before_drop();
         self.bytes.0 -= item.heap_bytes();
         self.len -= 1;
         self.timed -= u32::from(item.deadline_ms() != NEVER);

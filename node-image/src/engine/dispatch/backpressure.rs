@@ -88,9 +88,7 @@ pub fn must_copy(core: &mut Core, db: usize, command: &Command, args: &[&[u8]]) 
         _ => false,
     };
     let Some(key) = args.get(1).filter(|_| changes_in_place) else { return false };
-    // Without room for the copy, the command waits until the snapshot has saved the string.
-    core.store.retained_by_copy(db, key).is_some_and(|bytes| retained::is_overdrawn(core, bytes))
-        || core.store.must_copy(db, key)
+    retained::lacks_room_for_copy(core, db, key) || core.store.must_copy(db, key)
 }
 
 /// Whether the command runs a script that may write its declared keys.

@@ -144,7 +144,7 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }
     let grows = command.flags.has(Flags::DENYOOM) || command.flags.has(Flags::MAY_REPLICATE);
-    if grows && core.unit.growth.is_at_limit {
+    if core.unit.growth.is_at_limit && (grows || command.is_write() && !rules.wrote) {
         return Err(AT_MEMORY_LIMIT);
     }
     // Nothing else stops a script that has begun to write half-way.

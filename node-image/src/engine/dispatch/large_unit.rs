@@ -31,28 +31,42 @@ const VALUE_BYTES_MAX: usize = 128 << 20;
 const FRAMING_BYTES: usize = 64;
 /// The copies that are made of a unit: for the log, the AOF and replicas.
 const COPIES: usize = 3;
+/// Elements of deleted values that are freed in one step.
+const PIECES: usize = 256;
 
 /// A database and a key.
 type Key<'a> = (usize, &'a [u8]);
 
-/// Called after each command of a client's script or transaction.
+/// Called after each write of a script or a transaction.
 pub(crate) fn after_command(core: &mut Core) {
     let allowance = core.memory.allowance(UNIT_BYTES_MAX);
     if core.unit.used_bytes() > allowance.max(2 * core.unit.growth.compacted_bytes) {
         shrink(core);
     }
-    let Some(step) = resident::step(core) else { return };
-    let size = |core: &Core| core.unit.used_bytes() + core.store.used_bytes();
-    let now = size(core);
-    if now < *core.unit.growth.check_at.get_or_insert(now + allowance) {
+    let (step, now) = (resident::step(core).unwrap_or(allowance), size(core));
+    let check_at = *core.unit.growth.check_at.get_or_insert(now + allowance);
+    let has_shrunk = core.unit.growth.is_at_limit && now + 2 * step < check_at;
+    if now < check_at && !has_shrunk {
         return;
     }
+    // The event loop, which frees deleted values, does not run meanwhile.
+    while size(core) + step > check_at && core.store.reclaim(PIECES) {}
     let fits = |core: &Core| resident::has_room(core, COPIES * core.unit.used_bytes());
-    if !core.unit.growth.is_at_limit && !fits(core) {
-        shrink(core);
+    let was_at_limit = std::mem::take(&mut core.unit.growth.is_at_limit);
+    if !fits(core) {
+        while core.store.reclaim(PIECES) {}
+        if !was_at_limit {
+            shrink(core);
+        }
         core.unit.growth.is_at_limit = !fits(core);
     }
     core.unit.growth.check_at = Some(size(core) + step);
+}
+
+/// The memory that writes can increase.
+fn size(core: &Core) -> usize {
+    let store = &core.store;
+    core.unit.used_bytes() + store.used_bytes() + store.buried_bytes() + store.side_buffer_bytes()
 }
 
 fn shrink(core: &mut Core) {
@@ -87,7 +101,8 @@ fn keys_of<'a>(core: &Core, effect: &Effect, request: &'a [u8]) -> Option<Vec<Ke
     let is_whole = keys::visit(command, &args, |at, _| {
         found.extend(args.get(at).map(|key| (effect.db, *key)))
     });
-    let uses_others = found.is_empty() || matches!(command.name, "move" | "copy" | "sort");
+    let uses_others = found.is_empty()
+        || matches!((command.name, args.len()), ("move" | "sort", _) | ("copy", 5..));
     (is_whole && !uses_others).then_some(found)
 }
 

@@ -70,6 +70,8 @@ pub struct Memory {
     /// This replica has discarded its data to make room for a full sync.
     pub(crate) has_discarded: bool,
     replica: replica::Relief,
+    /// When a write to a large string last waited for a snapshot.
+    copy_waited_ms: i64,
 }
 
 impl Default for Memory {
@@ -91,6 +93,7 @@ impl Default for Memory {
             counted_before: None,
             has_discarded: false,
             replica: replica::Relief::default(),
+            copy_waited_ms: i64::MIN,
         }
     }
 }

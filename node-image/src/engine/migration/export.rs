@@ -15,10 +15,12 @@
 //! **Writers cannot outrun the stream.** With 1 MB in flight the snapshot pauses. With a few
 //! megabytes of writes in flight, writers to the slots wait briefly. Once only writes remain, the
 //! allowance shrinks, so the final batch is small. A target that accepts nothing does not block
-//! writers: the attempt fails instead.
+//! writers: the attempt fails instead. Until it does, only writers of a large key in flight
+//! may wait.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
@@ -33,6 +35,7 @@ use crate::engine::core::Core;
 use crate::engine::dispatch::backpressure::runs_a_script;
 use crate::engine::dispatch::keys;
 use crate::engine::dispatch::spec::Command;
+use crate::engine::keyspace::memory::retained;
 use crate::engine::time_budget::{self, TimeBudget};
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
@@ -348,7 +351,9 @@ pub(super) fn on_effects(core: &mut Core, turn_took: Duration) {
     let slice = core.migrations.exports.pace.slice(Instant::now(), served);
     let slice = slice / core.migrations.exports.running.len() as u32;
     let rate = rate_limit::configured(core);
+    let is_urgent = retained::holds_writers(core) || retained::delays_copy(core);
     for export in core.migrations.exports.running.values_mut() {
+        export.flow.is_urgent.store(is_urgent, Ordering::Relaxed);
         export.allowance.refill(rate, core.now_ms);
     }
     let jobs: Vec<u64> = core.migrations.exports.running.keys().copied().collect();

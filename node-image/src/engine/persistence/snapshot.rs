@@ -109,6 +109,12 @@ impl Snapshots {
         self.begun
     }
 
+    /// What one snapshot's encoder retains of large values.
+    pub(crate) fn lent_bytes(&self, run: u64) -> usize {
+        let running = self.running.iter().filter(|running| running.run == run);
+        running.flat_map(|running| &running.in_flight).flatten().map(Loan::bytes).sum()
+    }
+
     fn get_mut(&mut self, run: u64) -> Option<&mut Running> {
         self.running.iter_mut().find(|running| running.run == run)
     }
@@ -182,7 +188,7 @@ pub fn begin(
     snapshots.begun += 1;
     let run = snapshots.begun;
     let mut head = head(core, aux);
-    if matches!(purpose, Purpose::Rewrite { .. }) && !core.config.yes(Name::AofUseRdbPreamble) {
+    if matches!(purpose, Purpose::Rewrite { .. }) && persistence::names(&core.config).plain_base {
         let has_times = core.config.yes(Name::AofTimestampEnabled);
         let time_s = has_times.then_some(core.now_ms / 1000);
         head.plain = Some(Plain { limits: core.store.limits(), time_s });

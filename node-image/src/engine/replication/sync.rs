@@ -309,7 +309,8 @@ fn random_mark() -> io::Result<[u8; 40]> {
 /// Disconnects replicas that read their snapshot so slowly that writers wait. The old values that
 /// the snapshot still needs must not block the primary's clients indefinitely.
 pub(super) fn give_up_slow(core: &mut Core, timeout_ms: i64) {
-    let (now_ms, holds_writers) = (core.now_ms, retained::holds_writers(core));
+    let now_ms = core.now_ms;
+    let holds_writers = retained::holds_writers(core) || retained::delays_copy(core);
     let mut slow = Vec::new();
     for replica in &mut core.replication.feed.replicas {
         let Some(client) = core.clients.get(replica.client) else { continue };
@@ -335,10 +336,18 @@ pub(super) fn give_up_slow(core: &mut Core, timeout_ms: i64) {
     }
 }
 
+/// What the snapshots of observers retain of the large values that are being encoded.
+pub(crate) fn lent_to_observers(core: &Core) -> usize {
+    let groups = core.replication.feed.groups.iter().filter(|group| group.is_for_observers);
+    groups.map(|group| core.persistence.snapshots.lent_bytes(group.run)).sum()
+}
+
 /// Disconnects observers as soon as writers would have to wait for them.
 pub(super) fn give_up_observers(core: &mut Core) {
     let groups = core.replication.feed.groups.iter().filter(|group| group.is_for_observers);
-    let delays = |run: &u64| snapshot::is_crowded(core) && is_congested(core, *run);
+    let delays = |run: &u64| {
+        (snapshot::is_crowded(core) || retained::delays_copy(core)) && is_congested(core, *run)
+    };
     for run in groups.map(|group| group.run).filter(delays).collect::<Vec<_>>() {
         tracing::warn!("A backup's snapshot was aborted: it is read too slowly for the write load");
         close_members(core, run);

@@ -123,7 +123,7 @@ pub(crate) fn close_orphans(core: &mut Core) {
     let is_orphan = |client: &&Client| {
         client.hop.is_some_and(|hop| {
             let relay = state.relays.get(&hop.generation);
-            relay.is_none_or(|(_, heard_ms)| is_silent(*heard_ms) && client.blocked.is_some())
+            relay.is_none_or(|(_, heard_ms)| is_silent(*heard_ms) && client.is_waiting())
         })
     };
     let orphans: Vec<_> = core.clients.iter().filter(is_orphan).map(|client| client.id).collect();

@@ -48,6 +48,8 @@ pub struct Flow {
     last_from: AtomicUsize,
     /// The target's last reply asked for throttling.
     pub(crate) is_gentle: AtomicBool,
+    /// Writers of a large key wait until it has arrived.
+    pub(crate) is_urgent: AtomicBool,
     /// The command thread is waiting for room.
     is_missed: AtomicBool,
 }
@@ -135,7 +137,9 @@ impl Flow {
 
     /// True if the target asks for throttling and no writer is about to wait for the stream.
     pub(crate) fn may_dawdle(&self) -> bool {
-        self.is_gentle.load(Relaxed) && self.changes() < WRITE_BYTES_MAX / 8
+        self.is_gentle.load(Relaxed)
+            && !self.is_urgent.load(Relaxed)
+            && self.changes() < WRITE_BYTES_MAX / 8
     }
 
     pub(crate) fn is_full(&self, now_ms: i64) -> bool {

@@ -67,6 +67,11 @@ impl Drop for Account {
 pub struct Loan(Arc<Account>);
 
 impl Loan {
+    /// The bytes that only the clone retains.
+    pub fn bytes(&self) -> usize {
+        self.0.charge.load(Relaxed)
+    }
+
     /// A write has left `unshared` bytes to the clone, and the live value has `live` bytes now.
     pub(crate) fn charge(&self, unshared: usize, live: usize) {
         let Account { size, charge, .. } = &*self.0;

@@ -60,6 +60,17 @@ impl Store {
         is_held.then(|| self.shared_text(db, key))?.map(|text| text.len())
     }
 
+    /// Has the snapshots emit this key ahead of their cursors.
+    pub fn save_next(&mut self, db: usize, key: &[u8]) {
+        let place = self.place(key);
+        if let Some(target) = self.dbs.get(db)
+            && let Some(entry) = target.find(place.slot, place.hash, key)
+        {
+            self.cuts.before_change(target.id, place.slot, place.hash, entry);
+            entry.set_cut(self.cuts.now());
+        }
+    }
+
     /// The buffer of a large string that is shared, or that a snapshot would share before a write.
     fn shared_text(&self, db: usize, key: &[u8]) -> Option<Arc<Vec<u8>>> {
         let place = self.place(key);

@@ -119,9 +119,9 @@ impl Element {
         Some(shifted & 1 == 1)
     }
 
-    /// Call before a write drops it: a clone of the collection may keep it allocated.
-    pub(crate) fn before_drop(&self) {
-        if self.references().load(Ordering::Relaxed) > 1 {
+    /// Call before a write drops it. References beyond the collection's `own` are those of a clone.
+    pub(super) fn before_drop(&self, own: u32) {
+        if self.references().load(Ordering::Relaxed) > own {
             unshared::add(self.heap_bytes());
         }
     }

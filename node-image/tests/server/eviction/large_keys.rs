@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use super::container::{assert_converges, digest, limited_with, write};
+use super::container::{assert_converges, assert_within_limit, digest, limited_with, write};
 use super::number;
 use super::shapes::{Shape, peak_bytes};
-use crate::harness::{Node, eventually, info};
+use crate::harness::{Node, eventually, info, text};
 
 fn maxmemory() -> u64 {
     std::env::var("HOLDFAST_MAXMEMORY_MB").map_or(48, |text| text.parse().unwrap()) << 20
@@ -132,4 +132,39 @@ fn no_snapshot_evicts_it_or_exceeds_the_limit() {
     ];
     let count = if cfg!(debug_assertions) { 1 } else { types.len() };
     types.into_iter().take(count).for_each(|(name, fill, shape)| check(name, fill, shape));
+}
+
+#[test]
+fn a_stalled_backup_is_aborted_and_delays_no_writer() {
+    let node = limited_with("allkeys-lru", &["--repl-timeout", "3600"]);
+    let (mut client, mut agent) = (node.client(), node.client());
+    let shape: Shape = |n, _| format!("HSET k {n} #8000");
+    write(&mut client, shape, 4000);
+    assert_eq!(agent.ask("REPLCONF capa eof"), "OK");
+    assert_eq!(agent.ask("REPLCONF holdfast-observer 1"), "OK");
+    agent.send(&["PSYNC", "?", "-1"]);
+    eventually("the backup begins", || field(&node, "current_save_keys_processed") > 0);
+    write(&mut client, shape, 500);
+    assert!(field(&node, "holdfast_snapshot_side_bytes") > 4_000_000, "there is room for these");
+    write(&mut client, shape, 4000);
+    assert_eq!(["holdfast_snapshot_side_bytes", "evicted_keys"].map(|it| field(&node, it)), [0; 2]);
+    assert_within_limit(&node, "backup");
+}
+
+#[test]
+fn a_second_version_that_does_not_fit_waits_for_the_snapshot() {
+    for lines in [&["SETBIT k 0 1"][..], &["DEL k", "SETRANGE other 20000000 x", "SET third 1"]] {
+        let node = limited_with("allkeys-lru", &["--rdbchecksum", "no"]);
+        ok(&node, "SETRANGE k 32000000 x");
+        hold_snapshots(&node, true);
+        ok(&node, "BGSAVE");
+        let (mut client, (last, others)) = (node.client(), lines.split_last().unwrap());
+        others.iter().for_each(|line| ok(&node, line));
+        client.send(&last.split(' ').collect::<Vec<_>>());
+        assert!(client.is_silent_for(Duration::from_millis(300)));
+        hold_snapshots(&node, false);
+        assert!(!text(&client.receive()).starts_with('-'));
+        assert_eq!(field(&node, "evicted_keys"), 0);
+        assert_within_limit(&node, last);
+    }
 }

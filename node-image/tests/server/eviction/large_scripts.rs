@@ -112,3 +112,11 @@ fn any_mix_of_commands_has_the_same_result_on_every_copy() {
     assert_eq!(number(&mut nodes[0].client(), "sync_full"), 1);
     assert_all_copies_agree(&nodes);
 }
+
+#[test]
+fn what_a_script_deletes_is_freed_while_it_runs() {
+    let node = limited_with("noeviction", &[]);
+    let body = "for i = 1, 12 do for j = 1, 80 do c('RPUSH', 'l', v) end c('DEL', 'l') end";
+    assert_eq!(run(&node, body), "1");
+    assert_within_limit(&node, "script");
+}

@@ -9,10 +9,12 @@
 //!
 //! The first row keeps one busy large key from delaying the writers of all others. The last is for
 //! a single command that retains more than the allowance, such as DEL of a large key, and for
-//! replicas: they cannot delay one key, so they apply their stream until they are crowded.
+//! replicas: they cannot delay one key, so they apply their stream until they are crowded. A
+//! backup must delay nobody, so the first row does not apply to it, and the others abort it.
 
 use crate::base::buffer_budget::ALLOWANCE_BYTES_MIN;
 use crate::engine::core::Core;
+use crate::engine::replication::lent_to_observers;
 
 /// The limit of the side buffers on a large node.
 const SIDE_BYTES_MAX: usize = 64 << 20;
@@ -31,7 +33,8 @@ fn side_buffers(core: &Core) -> (usize, usize) {
 /// Whether any writer may have to wait.
 pub(crate) fn holds_writers(core: &Core) -> bool {
     core.store.side_buffer_bytes() > ALLOWANCE_BYTES_MIN / 2
-        && (core.store.lent_bytes() > allowance(core) / 2 || is_crowded(core))
+        && (core.store.lent_bytes() > allowance(core) / 2 + lent_to_observers(core)
+            || is_crowded(core))
 }
 
 /// Whether writers will soon have to wait for the side buffers to be drained.
@@ -58,4 +61,19 @@ pub(crate) fn is_overdrawn(core: &Core, more: usize) -> bool {
         maxmemory => maxmemory,
     };
     excess > 0 && core.counted_bytes() + excess > room
+}
+
+/// Whether a write to this large string must wait until the snapshots have saved it.
+pub(crate) fn lacks_room_for_copy(core: &mut Core, db: usize, key: &[u8]) -> bool {
+    let lacks = core.store.retained_by_copy(db, key).is_some_and(|bytes| is_overdrawn(core, bytes));
+    if lacks {
+        core.store.save_next(db, key);
+        core.memory.copy_waited_ms = core.now_ms;
+    }
+    lacks
+}
+
+/// Whether such a write is waiting. It asks again in each turn, and so at least once a tick.
+pub(crate) fn delays_copy(core: &Core) -> bool {
+    core.now_ms.abs_diff(core.memory.copy_waited_ms) < 200
 }

@@ -11,7 +11,7 @@ use crate::engine::core::Core;
 use crate::engine::keyspace::memory::retained;
 use crate::engine::persistence;
 use crate::engine::replication::link::{self, Stage};
-use crate::engine::replication::{feed, fresh_id};
+use crate::engine::replication::{feed, fresh_id, refusal};
 
 /// Returns the memory used by the keys received so far in a full sync.
 pub(crate) fn incoming_bytes(core: &Core) -> usize {
@@ -33,7 +33,8 @@ pub(crate) fn make(core: &mut Core) {
 pub(crate) fn rebuild(core: &mut Core) {
     core.replication.history.fork(fresh_id(), core.log.end());
     feed::close_all(core);
-    link::fail(core, "fragmentation nears the memory limit; requesting a full synchronization");
+    let why = refusal::back_off(core, "fragmentation nears the memory limit");
+    link::fail(core, &why);
 }
 
 /// Clears `has_discarded` once the node has data again or is no longer a replica.
