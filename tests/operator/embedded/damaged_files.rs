@@ -142,7 +142,7 @@ async fn write(api: &Api, round: u32, save: Option<&str>) {
 /// Returns whether a person had to act.
 async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damage) -> bool {
     let is_durable = files != ["dump.rdb"];
-    let mut spec = json!({"shards": 1, "replicasPerShard": 1, "storage": {"size": "1Gi"}});
+    let mut spec = json!({"shards": 1, "arbiters": {"enabled": true}, "storage": {"size": "1Gi"}});
     let (field, mode, save) = match is_durable {
         true => ("durability", "Sync", "BGREWRITEAOF"),
         false => ("persistence", "snapshot", "BGSAVE"),

@@ -140,8 +140,7 @@ fn a_stalled_backup_is_aborted_and_delays_no_writer() {
     let (mut client, mut agent) = (node.client(), node.client());
     let shape: Shape = |n, _| format!("HSET k {n} #8000");
     write(&mut client, shape, 4000);
-    assert_eq!(agent.ask("REPLCONF capa eof"), "OK");
-    assert_eq!(agent.ask("REPLCONF holdfast-observer 1"), "OK");
+    assert_eq!(agent.ask("REPLCONF holdfast-observer 1 rdb-only 1 capa eof"), "OK");
     agent.send(&["PSYNC", "?", "-1"]);
     eventually("the backup begins", || field(&node, "current_save_keys_processed") > 0);
     write(&mut client, shape, 500);
