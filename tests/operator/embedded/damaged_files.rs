@@ -129,7 +129,9 @@ async fn write(api: &Api, round: u32, save: Option<&str>) {
     let mut primary = open(api, "cache-0-0").unwrap();
     let events = ["notify-keyspace-events", ["Ex", "Eg", "El"][round as usize]];
     redis::cmd("CONFIG").arg("SET").arg(&events).exec(&mut primary).unwrap();
-    (round * KEYS..(round + 1) * KEYS).for_each(|key| primary.set(key, 1).unwrap());
+    // The hash tag is in the first of three shards.
+    (round * KEYS..(round + 1) * KEYS)
+        .for_each(|key| primary.set(format!("{{b}}{key}"), 1).unwrap());
     let keys = format!("keys={},", (round + 1) * KEYS);
     until("the replica's keys", || info(api, "cache-0-1").contains(&keys)).await;
     for (pod, command) in ["cache-0-0", "cache-0-1"].into_iter().zip(save.iter().cycle()) {
@@ -142,7 +144,7 @@ async fn write(api: &Api, round: u32, save: Option<&str>) {
 /// Returns whether a person had to act.
 async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damage) -> bool {
     let is_durable = files != ["dump.rdb"];
-    let mut spec = json!({"shards": 1, "arbiters": {"enabled": true}, "storage": {"size": "1Gi"}});
+    let mut spec = json!({"shards": if is_durable { 1 } else { 3 }, "storage": {"size": "1Gi"}});
     let (field, mode, save) = match is_durable {
         true => ("durability", "Sync", "BGREWRITEAOF"),
         false => ("persistence", "snapshot", "BGSAVE"),

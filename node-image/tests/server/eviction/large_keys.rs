@@ -1,6 +1,6 @@
 //! One key that fills most of a node is rewritten while a snapshot holds it.
 //!
-//! A debug build tries only a hash. `.ci/full large-keys` tries each type, also ten times as large.
+//! `cargo test` tries only a hash. `.ci/full large-keys` tries each type, also ten times as large.
 
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ fn no_snapshot_evicts_it_or_exceeds_the_limit() {
         ),
         ("stream", xadd, xadd),
     ];
-    let count = if cfg!(debug_assertions) { 1 } else { types.len() };
+    let count = if std::env::var_os("HOLDFAST_MAXMEMORY_MB").is_none() { 1 } else { types.len() };
     types.into_iter().take(count).for_each(|(name, fill, shape)| check(name, fill, shape));
 }
 
