@@ -224,7 +224,7 @@ async fn check(name: String, role: &str, files: Files, damage: Damage) -> Option
     outcome.is_none().then_some(name)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn no_damage_to_one_node_loses_a_key() {
     let mut cells = Vec::new();
     for (role, more) in [("primary", &OF_SHARDS[..]), ("replica", &OF_SHARDS), ("arbiter", &[])] {
@@ -240,7 +240,7 @@ async fn no_damage_to_one_node_loses_a_key() {
         }
     }
     assert!(!cells.is_empty());
-    let failed: Vec<_> = stream::iter(cells).buffer_unordered(8).collect().await;
+    let failed: Vec<_> = stream::iter(cells).buffer_unordered(5).collect().await;
     assert_eq!(failed.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
 }
 
