@@ -163,22 +163,30 @@ pub(super) fn read_beside_script(core: &mut Core, id: ClientId, scratch: &mut [u
 /// Runs a client's buffered requests now that its wait may be over. Input that was left in its
 /// socket for lack of room is read in the next turn.
 pub(super) fn resume(core: &mut Core, id: ClientId) {
-    if let Some(client) = core.clients.get_mut(id)
+    dispatch::go_on(core, id);
+    if !is_throttled(core, id)
+        && let Some(client) = core.clients.get_mut(id)
         && std::mem::take(&mut client.left_unread)
     {
         core.to_read.insert(id);
     }
-    dispatch::go_on(core, id);
     check_input_size(core, id);
     core.count_client(id);
 }
 
+/// Whether the node makes this client wait, and more of its input would risk its eviction.
+fn is_throttled(core: &Core, id: ClientId) -> bool {
+    core.memory.client_bytes_max.is_some_and(|max| core.clients.claims > max / 4)
+        && core.clients.get(id).is_some_and(|one| one.paused && waiting_bytes(one) > BUFFER_BYTES)
+}
+
 /// A deep pipeline stays in the socket while requests that were read earlier can still run;
 /// [`resume`] queues the read again. A client that is blocked, paused or does not read its replies
-/// has no such requests, so it can always finish sending.
+/// has no such requests, so it can finish sending unless it is throttled.
 fn defers_read(core: &mut Core, id: ClientId) -> bool {
+    let is_throttled = is_throttled(core, id);
     let Some(client) = core.clients.get_mut(id) else { return false };
-    let defers = client.has_backlog && client.kind == ClientKind::Normal;
+    let defers = (client.has_backlog || is_throttled) && client.kind == ClientKind::Normal;
     client.left_unread |= defers;
     defers
 }
