@@ -28,6 +28,8 @@ const EVERY: Duration = Duration::from_secs(10);
 /// Blocks of these sizes share pages of 512 KiB or 4 MiB, which mimalloc returns only when all
 /// their blocks are free. Larger blocks have pages of their own.
 const LARGE_BLOCK_BYTES: std::ops::RangeInclusive<usize> = 16 << 10..=512 << 10;
+/// A larger block that grows is moved in steps of this size.
+const MOVE_STEP_BYTES: usize = 2 << 20;
 /// Linux's value on every architecture that Rust supports.
 const MADV_DONTNEED: c_int = 4;
 
@@ -45,7 +47,7 @@ unsafe extern "C" {
 #[derive(Debug)]
 pub struct Allocator;
 
-// SAFETY: every call is passed on to mimalloc with its arguments unchanged.
+// SAFETY: mimalloc provides every block, with the layout that was asked for.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
@@ -62,6 +64,10 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        if layout.size() > MOVE_STEP_BYTES && bytes >= layout.size() + layout.size() / 32 {
+            // SAFETY: the caller's contract is the same, and the block grows.
+            return unsafe { grow(block, layout, bytes) };
+        }
         // SAFETY: the caller's contract is mimalloc's.
         unsafe { MiMalloc.realloc(block, layout, bytes) }
     }
@@ -69,17 +75,49 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if LARGE_BLOCK_BYTES.contains(&layout.size()) && RELEASES_ON_FREE.load(Ordering::Relaxed) {
-            let page = getpagesize() as usize;
-            let skipped = block.addr().next_multiple_of(page) - block.addr();
-            let bytes = layout.size().saturating_sub(skipped) / page * page;
-            if bytes > 0 {
-                // SAFETY: these whole pages lie inside the block, which the caller still owns and
-                // whose contents are dead. They stay mapped. A failure leaves them resident.
-                unsafe { madvise(block.add(skipped).cast(), bytes, MADV_DONTNEED) };
-            }
+            // SAFETY: the caller still owns the block, and its contents are dead.
+            unsafe { release(block, layout.size()) };
         }
         // SAFETY: the caller's contract is mimalloc's.
         unsafe { MiMalloc.dealloc(block, layout) };
+    }
+}
+
+/// Returns the whole pages among these bytes to the kernel.
+///
+/// # Safety
+/// The caller must own the bytes, and not read them again.
+#[allow(unsafe_code)]
+unsafe fn release(start: *mut u8, bytes: usize) {
+    let page = getpagesize() as usize;
+    let skipped = start.addr().next_multiple_of(page) - start.addr();
+    let bytes = bytes.saturating_sub(skipped) / page * page;
+    if bytes > 0 {
+        // SAFETY: the pages lie inside the range, and stay mapped. A failure leaves them resident.
+        unsafe { madvise(start.add(skipped).cast(), bytes, MADV_DONTNEED) };
+    }
+}
+
+/// Moves a block to a larger one in steps, so that it is never resident twice.
+///
+/// # Safety
+/// As for [`GlobalAlloc::realloc`], and `bytes` must not be below the block's size.
+#[allow(unsafe_code)]
+#[cold]
+unsafe fn grow(block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+    // SAFETY: the contract of `realloc` makes the layout valid. Each step lies inside both blocks,
+    // and is released only after it was copied. On a failure the old block is untouched.
+    unsafe {
+        let larger = MiMalloc.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+        if !larger.is_null() {
+            for at in (0..layout.size()).step_by(MOVE_STEP_BYTES) {
+                let count = MOVE_STEP_BYTES.min(layout.size() - at);
+                larger.add(at).copy_from_nonoverlapping(block.add(at), count);
+                release(block.add(at), count);
+            }
+            MiMalloc.dealloc(block, layout);
+        }
+        larger
     }
 }
 

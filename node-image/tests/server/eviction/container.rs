@@ -4,7 +4,7 @@ use super::number;
 use super::shapes::{
     HASHES_WITH_FIELD_TTL, STREAMS_WITH_GROUP, STRINGS_100_KB, Shape, Writer, peak_bytes,
 };
-use crate::harness::{Client, Node, eventually, info};
+use crate::harness::{Client, Node, eventually, info, text};
 
 const LIMIT_BYTES: u64 = 64 << 20;
 
@@ -145,4 +145,28 @@ fn a_replica_gets_rid_of_gaps_that_its_primary_can_afford() {
         assert_eq!(digest(&replica), digest(&primary));
         assert_eq!(number(&mut client, "sync_full"), full_syncs);
     }
+}
+
+#[test]
+fn a_string_grows_to_most_of_maxmemory() {
+    let node = limited("allkeys-lru");
+    let mut client = node.client();
+    write(&mut client, |n, _| format!("APPEND s {n:03}; APPEND s #99997"), 380);
+    assert_eq!(client.ask("STRLEN s"), "38000000");
+    for n in 0..380 {
+        assert_eq!(
+            client.ask(&format!("GETRANGE s {} {}", n * 100_000, n * 100_000 + 3)),
+            format!("{n:03}x")
+        );
+    }
+    assert_within_limit(&node, "appended");
+}
+
+#[test]
+fn a_pipeline_that_the_node_delays_stays_in_its_socket() {
+    let node = limited_with("noeviction", &["--maxmemory-clients", "4mb"]);
+    let (mut client, value) = (node.client(), "x".repeat(10_000));
+    assert_eq!(node.client().ask("CLIENT PAUSE 1000 WRITE"), "OK");
+    (0..2000).for_each(|_| client.send(&["SET", "k", &value]));
+    (0..2000).for_each(|_| assert_eq!(text(&client.receive()), "OK"));
 }
