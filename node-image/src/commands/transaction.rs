@@ -18,6 +18,9 @@ pub use crate::compat::commands_transaction::*;
 const COMMON: Flags =
     Flags::NOSCRIPT.and(Flags::LOADING).and(Flags::STALE).and(Flags::FAST).and(Flags::ALLOW_BUSY);
 
+const AT_MEMORY_LIMIT: &str = "OOM The transaction has reached the memory limit of the node. Write \
+                               less in one transaction.";
+
 /// The commands of this file.
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -139,6 +142,10 @@ fn run_queued(ctx: &mut Ctx<'_>, command: &'static Command, args: &[&[u8]]) {
     if let Err(denied) = acl::check(ctx.core, id, command, args, "multi") {
         ctx.reply.error(acl::refusal_at_exec(denied).as_str());
         return;
+    }
+    let needs_memory = ctx.origin == Origin::Client && command.flags.has(Flags::DENYOOM);
+    if needs_memory && large_unit::stops_transaction(ctx.core) {
+        return ctx.reply.error(AT_MEMORY_LIMIT);
     }
     let call = Call { id, db, command, origin: ctx.origin, in_exec: true, woken: false };
     match dispatch::run(ctx.core, call, args, ctx.reply) {

@@ -261,10 +261,14 @@ impl Snapshots {
 
     /// Call before an entry is modified in place. `db` is the database's id.
     pub(crate) fn before_change(&mut self, db: usize, slot: usize, hash: u32, entry: &Entry) {
+        self.keep((db, slot, hash), entry, false);
+    }
+
+    fn keep(&mut self, (db, slot, hash): loans::Place, entry: &Entry, is_replaced: bool) {
         for cut in &mut self.running {
             if !cut.has_passed(db, slot, hash) && cut.wants(slot, entry) {
                 let loan = is_large(entry).then(|| self.loans.of_live((db, slot, hash), entry));
-                cut.side.keep(cut.label(db), entry.clone(), loan);
+                cut.side.keep(cut.label(db), side_buffer::clone_of(entry, is_replaced), loan);
             }
         }
     }
@@ -272,7 +276,7 @@ impl Snapshots {
     /// Call before an entry is removed or its value is replaced.
     pub(crate) fn before_end(&mut self, db: usize, slot: usize, hash: u32, entry: &Entry) {
         if self.is_running() {
-            self.before_change(db, slot, hash, entry);
+            self.keep((db, slot, hash), entry, true);
             self.loans_of(db, slot, hash).iter().for_each(Loan::charge_all);
         }
     }

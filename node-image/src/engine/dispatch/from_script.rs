@@ -143,8 +143,8 @@ fn admit(core: &mut Core, rules: &Rules, command: &Command) -> Result<(), Comman
     if !command.flags.has(Flags::STALE) && memory_limit::refuses_stale_reads(core) {
         return Err(CommandError::new("ERR Can not execute the command on a stale replica"));
     }
-    let grows = command.flags.has(Flags::DENYOOM) || command.flags.has(Flags::MAY_REPLICATE);
-    if core.unit.growth.is_at_limit && (grows || command.is_write() && !rules.wrote) {
+    let has_effect = command.is_write() || command.flags.has(Flags::MAY_REPLICATE);
+    if core.unit.growth.is_at_limit && has_effect {
         return Err(AT_MEMORY_LIMIT);
     }
     // Nothing else stops a script that has begun to write half-way.

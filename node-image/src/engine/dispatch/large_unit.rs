@@ -5,7 +5,7 @@
 //! ```text
 //!   the log has no reader      they are only counted
 //!   it has one                 a key's effects are replaced by its value, if that is much smaller
-//!   they still do not fit      the script's next command that needs memory fails
+//!   they still do not fit      the script's next write fails
 //! ```
 //!
 //! Replicas and the loader queue a transaction too, so spilling to disk would not help them.
@@ -61,6 +61,12 @@ pub(crate) fn after_command(core: &mut Core) {
         core.unit.growth.is_at_limit = !fits(core);
     }
     core.unit.growth.check_at = Some(size(core) + step);
+}
+
+/// Whether a transaction must not take more memory. Only the data decides: its queue bounds its
+/// effects, and it is not torn for an estimate of their copies.
+pub(crate) fn stops_transaction(core: &Core) -> bool {
+    core.unit.growth.is_at_limit && !resident::holds_data(core)
 }
 
 /// The memory that writes can increase.

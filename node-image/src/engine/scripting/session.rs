@@ -35,12 +35,18 @@ const REPLY_BYTES: usize = 128;
 /// Maximum size of a debugger command.
 const ORDER_BYTES_MAX: usize = 64 << 10;
 
+/// What a script may take. Lua and the reply that it converts share the memory that is left.
+fn bytes_max(ctx: &Ctx<'_>) -> usize {
+    const BYTES_MIN: usize = 16 << 20;
+    let core = &*ctx.core;
+    let left = |limit: usize| limit.saturating_sub(core.store.used_bytes()) / 2;
+    let share = core.memory.resident.limit().map_or(usize::MAX, left).max(BYTES_MIN);
+    share.min(core.config.size(Name::HoldfastLuaMemoryLimit))
+}
+
 /// Stops building a reply that would not fit in Lua's memory.
 fn bound(ctx: &Ctx<'_>) -> Bound {
-    Bound {
-        bytes_max: ctx.core.config.size(Name::HoldfastLuaMemoryLimit),
-        has_memory: memory::has_room_for,
-    }
+    Bound { bytes_max: bytes_max(ctx), has_memory: memory::has_room_for }
 }
 
 const REPLY_TOO_LARGE: CommandError =
@@ -113,7 +119,15 @@ pub fn run(
     let db = ctx.core.clients.get(id).map(|client| client.db);
     let mut session = Session { ctx, rules, resp3: false, began, debugger, heard: Vec::new() };
     let (function, look_at) = (&program.function, began + LOOK_EVERY);
+    let configured = session.ctx.core.config.size(Name::HoldfastLuaMemoryLimit);
+    let allowed = bytes_max(session.ctx).saturating_add(program.engine.lua().used_memory());
+    if allowed < configured {
+        program.engine.limit_memory(allowed);
+    }
     let ended = program.engine.invoke(&mut session, function, arguments(keys, argv), look_at);
+    if allowed < configured {
+        program.engine.limit_memory(configured);
+    }
     if let Some(debugger) = session.debugger.take() {
         session.send(&debugger.last_answer());
         session.ctx.core.close_after_reply(id);

@@ -13,6 +13,15 @@ use crate::entry::Entry;
 /// original would fragment the heap: a snapshot under load would use about 10% more pages.
 const OWN_BYTES_MAX: usize = 4 << 10;
 
+/// The clone of an entry for a side buffer.
+pub(super) fn clone_of(entry: &Entry, is_replaced: bool) -> Entry {
+    let mut clone = entry.clone();
+    if is_replaced && clone.bytes() <= OWN_BYTES_MAX {
+        clone.own_its_text();
+    }
+    clone
+}
+
 /// Entries with the number that their database had at the snapshot point.
 #[derive(Debug, Default)]
 pub(super) struct SideBuffer {
@@ -31,12 +40,9 @@ impl SideBuffer {
         self.bytes
     }
 
-    pub(super) fn keep(&mut self, label: usize, mut entry: Entry, loan: Option<Loan>) {
+    pub(super) fn keep(&mut self, label: usize, entry: Entry, loan: Option<Loan>) {
         if let Some(loan) = loan {
             return self.large.push_back((label, entry, loan));
-        }
-        if entry.bytes() <= OWN_BYTES_MAX {
-            entry.own_its_text();
         }
         self.bytes += entry.bytes();
         self.small.push_back((label, entry));

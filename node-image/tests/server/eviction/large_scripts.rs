@@ -120,3 +120,34 @@ fn what_a_script_deletes_is_freed_while_it_runs() {
     assert_eq!(run(&node, body), "1");
     assert_within_limit(&node, "script");
 }
+
+#[test]
+fn a_new_expiry_during_a_snapshot_copies_no_string() {
+    let node = limited_with("noeviction", &["--rdb-key-save-delay", "600000000"]);
+    assert_eq!(run(&node, "for i = 1, 10000 do c('SET', i, v:sub(1, 3500)) end"), "1");
+    assert!(node.client().ask("BGSAVE").contains("started"));
+    assert_eq!(run(&node, "for i = 1, 10000 do c('EXPIRE', i, 999) end"), "1");
+    assert_within_limit(&node, "script");
+}
+
+#[test]
+fn a_transaction_cannot_multiply_the_data_beyond_the_limit() {
+    let nodes = replicated();
+    let mut client = nodes[0].client();
+    assert_eq!([client.ask("SETRANGE s 499999 x"), client.ask("MULTI")], ["500000", "OK"]);
+    for line in ["COPY s #", "SETBIT # 0 1"] {
+        (0..200).for_each(|n| assert_eq!(client.ask(&line.replace('#', &n.to_string())), "QUEUED"));
+    }
+    assert!(client.ask("EXEC").contains("OOM The transaction"));
+    assert_converges(&nodes[1], &nodes[0]);
+    nodes.iter().for_each(|node| assert_within_limit(node, "transaction"));
+}
+
+#[test]
+fn lua_takes_no_more_than_the_limit_leaves() {
+    let node = limited_with("noeviction", &[]);
+    let reply = run(&node, "local t = {} for i = 1, 1000 do t[i] = i .. v end");
+    assert!(reply.starts_with('-') && reply.contains("memory"), "{reply}");
+    assert_within_limit(&node, "script");
+    assert_eq!(run(&node, "c('SET', 'k', v)"), "1");
+}

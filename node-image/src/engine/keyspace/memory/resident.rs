@@ -199,10 +199,17 @@ pub(super) fn resident_bytes() -> usize {
 pub(crate) fn has_room(core: &Core, bytes: usize) -> bool {
     let Some(limit) = core.memory.resident.limit else { return true };
     let fits = || resident_bytes() + bytes <= limit - limit / 32;
-    fits() || {
+    let fits_after_purge = || {
         allocator::give_back_now();
         fits()
-    }
+    };
+    holds_data(core) && (fits() || fits_after_purge())
+}
+
+/// Whether the limit holds the data, of which a COPY may not have made all resident yet.
+pub(crate) fn holds_data(core: &Core) -> bool {
+    let fits = |limit| core.store.used_bytes() < Thresholds::of(limit, core.memory.limit).soft;
+    core.memory.resident.limit.is_none_or(fits)
 }
 
 fn sample(core: &mut Core) {
