@@ -216,6 +216,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     };
     let mut core = Core::with_commands(parts, table::get());
     acl::load_at_start(&mut core)?;
+    persistence::boot::begin(&mut core);
     overrides::load_at_start(&mut core);
     mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
     cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;

@@ -17,7 +17,7 @@ fn saved(node: &Server) -> String {
 #[test]
 fn a_value_reaches_the_replica_and_outlives_restarts_and_a_damaged_file() {
     let managed = ["--follow-config-file", "yes", "--holdfast-cluster-id", CLUSTER_ID];
-    let mut cluster = Cluster::create(1, 1, &managed);
+    let mut cluster = Cluster::create(1, 1, &[&managed[..], &["--appendonly", "yes"]].concat());
     let [primary, replica] = &mut cluster.nodes[..] else { unreachable!() };
     assert_eq!(primary.ask("CONFIG SET notify-keyspace-events Egx"), "OK");
     eventually("it is saved", || saved(replica).contains("gxE"));
@@ -28,6 +28,7 @@ fn a_value_reaches_the_replica_and_outlives_restarts_and_a_damaged_file() {
     primary.kill();
     replica.restart();
     assert!(has(replica, "notify-keyspace-events", "gxE"));
+    assert!(!replica.log().contains("AOF background was scheduled"), "a start needs no rewrite");
 }
 
 #[test]

@@ -145,9 +145,10 @@ async fn write(api: &Api, round: u32, save: Option<&str>) {
 async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damage) -> bool {
     let is_durable = files != ["dump.rdb"];
     let mut spec = json!({"shards": if is_durable { 1 } else { 3 }, "storage": {"size": "1Gi"}});
-    let (field, mode, save) = match is_durable {
-        true => ("durability", "Sync", "BGREWRITEAOF"),
-        false => ("persistence", "snapshot", "BGSAVE"),
+    let (field, mode, save) = if is_durable {
+        ("durability", "Sync", "BGREWRITEAOF")
+    } else {
+        ("persistence", "snapshot", "BGSAVE")
     };
     spec[field] = json!({"mode": mode});
     wish(api, "cache", spec.clone());

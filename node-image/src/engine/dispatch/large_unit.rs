@@ -105,7 +105,7 @@ fn keys_of<'a>(core: &Core, effect: &Effect, request: &'a [u8]) -> Option<Vec<Ke
     let args: Vec<_> = parser.args().iter().filter_map(|arg| request.get(arg.clone())).collect();
     let command = core.commands.find_request(&args)?;
     let is_whole = keys::visit(command, &args, |at, _| {
-        found.extend(args.get(at).map(|key| (effect.db, *key)))
+        found.extend(args.get(at).map(|key| (effect.db, *key)));
     });
     let uses_others = found.is_empty()
         || matches!((command.name, args.len()), ("move" | "sort", _) | ("copy", 5..));

@@ -70,10 +70,14 @@ pub enum BootError {
     Content(String),
 }
 
+/// From now until the files are loaded, nothing writes them or schedules that.
+pub(crate) fn begin(core: &mut Core) {
+    core.persistence.boot.is_loading = true;
+}
+
 /// Waits while the bus thread reports that the volume belongs to another cluster.
 pub fn await_adoption(core: &mut Core, turn: &mut dyn FnMut(&mut Core)) {
-    // Do not overwrite data that has not been loaded.
-    core.persistence.boot.is_loading = true;
+    begin(core);
     while core.shared.bus.state().stays_out && core.exit_code.is_none() {
         turn(core);
     }
