@@ -27,9 +27,9 @@ use crate::{all, clusters, is_all_asked_for, kubernetes, until_ready, wish};
 type Files = &'static [&'static str];
 
 const IDENTITY: Files = &["nodes.conf", "journal"];
-const OF_EVERY_NODE: [Files; 6] =
-    [&["nodes.conf"], &["journal"], IDENTITY, &["lock"], &["fence-token"], &[""]];
-const OF_SHARDS: [Files; 6] = [
+const OF_EVERY_NODE: [Files; 5] = [&["nodes.conf"], &["journal"], IDENTITY, &["lock"], &[""]];
+const OF_SHARDS: [Files; 7] = [
+    &["fence-token"],
     &["has-data"],
     &["overrides.json"],
     &["manifest"],
@@ -241,7 +241,7 @@ async fn no_damage_to_one_node_loses_a_key() {
         }
     }
     assert!(!cells.is_empty());
-    let failed: Vec<_> = stream::iter(cells).buffer_unordered(5).collect().await;
+    let failed: Vec<_> = stream::iter(cells).buffer_unordered(4).collect().await;
     assert_eq!(failed.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
 }
 
