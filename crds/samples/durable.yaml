@@ -1,5 +1,5 @@
-# A persistent cluster. The append-only file is synced to disk every second, and the volumes are
-# kept when the RedisCluster is deleted.
+# This is not durable mode: sync.yaml is. It is persistent.yaml under another name, kept for
+# scripts that apply it. Start from one of those two.
 apiVersion: holdfast.dev/v1alpha1
 kind: RedisCluster
 metadata:
