@@ -143,18 +143,18 @@ pub async fn run(args: LocalArgs) -> Result<(), LocalError> {
 async fn show(kubernetes: &Kubernetes) {
     let mut printer = Printer::default();
     let mut changes = kubernetes.api.changes();
-    let mut told = false;
+    let mut reported = false;
     if progress::has_bootstrap(&kubernetes.api) {
         eprintln!("export KUBECONFIG={}", kubernetes.kubeconfig.display());
     }
     loop {
         changes.mark_unchanged();
         let progress = progress::current(&kubernetes.api);
-        if !told {
+        if !reported {
             printer.show(&progress.line);
         }
-        if progress.ready && !told {
-            told = true;
+        if progress.ready && !reported {
+            reported = true;
             printer.finish();
             println!("{}", progress::usage(&kubernetes.api, &kubernetes.kubeconfig));
         }
@@ -263,9 +263,9 @@ impl Kubernetes {
     ) -> Result<Self, LocalError> {
         let api = Api::new(open_store(folder)?);
         let credentials = Credentials::generate()?;
-        let wished = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let listening = Path::new("the API's port");
-        let listener = TcpListener::bind(wished).await.map_err(at(listening))?;
+        let listener = TcpListener::bind(desired).await.map_err(at(listening))?;
         let address = listener.local_addr().map_err(at(listening))?;
         let file = folder.path.join("kubeconfig");
         let content = serde_norway::to_string(&credentials.kubeconfig(address))

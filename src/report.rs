@@ -285,8 +285,8 @@ fn count_shards(
     status.nodes = i32::try_from(observed.pods.len()).unwrap_or(i32::MAX);
     let ready = topology.members.values().filter(|member| is_ready(topology, member));
     status.ready_nodes = ready.count() as i32;
-    let wished = u32::from(cluster.shards) * (u32::from(cluster.replicas_per_shard) + 1);
-    status.nodes_ready = format!("{}/{wished}", status.ready_nodes);
+    let desired = u32::from(cluster.shards) * (u32::from(cluster.replicas_per_shard) + 1);
+    status.nodes_ready = format!("{}/{desired}", status.ready_nodes);
     status.shard_status = shards.into_iter().take(usize::from(SHARDS_NAMED_MAX)).collect();
 }
 

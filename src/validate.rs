@@ -408,9 +408,13 @@ impl Faults {
 }
 
 /// Validates requests and limits. Kubernetes refuses a pod whose request exceeds its limit.
-fn resources(path: &str, wish: &Resources, faults: &mut Faults) -> [BTreeMap<String, String>; 2] {
-    let requests = amounts(&format!("{path}.requests"), &wish.requests, faults);
-    let limits = amounts(&format!("{path}.limits"), &wish.limits, faults);
+fn resources(
+    path: &str,
+    requested: &Resources,
+    faults: &mut Faults,
+) -> [BTreeMap<String, String>; 2] {
+    let requests = amounts(&format!("{path}.requests"), &requested.requests, faults);
+    let limits = amounts(&format!("{path}.limits"), &requested.limits, faults);
     for (resource, request) in &requests {
         let limit = limits.get(resource).and_then(|limit| quantity::thousandths(limit));
         if limit.is_some() && quantity::thousandths(request) > limit {
@@ -423,10 +427,11 @@ fn resources(path: &str, wish: &Resources, faults: &mut Faults) -> [BTreeMap<Str
 
 fn amounts(
     path: &str,
-    wish: &BTreeMap<String, Amount>,
+    requested: &BTreeMap<String, Amount>,
     faults: &mut Faults,
 ) -> BTreeMap<String, String> {
-    wish.iter()
+    requested
+        .iter()
         .map(|(resource, amount)| {
             let amount = text_of(amount);
             if quantity::thousandths(&amount).is_none() {
@@ -460,12 +465,12 @@ fn mark_of(annotation: &str) -> String {
 }
 
 /// The desired image; `open` stands in for what the spec leaves out.
-pub(crate) fn image(wish: &Image, open: &str) -> String {
+pub(crate) fn image(requested: &Image, open: &str) -> String {
     let (repository, tag) = open.rsplit_once(':').unwrap_or((open, "latest"));
-    let repository = wish.repository.as_deref().unwrap_or(repository);
-    match &wish.digest {
+    let repository = requested.repository.as_deref().unwrap_or(repository);
+    match &requested.digest {
         Some(digest) => format!("{repository}@{digest}"),
-        None => format!("{repository}:{}", wish.tag.as_deref().unwrap_or(tag)),
+        None => format!("{repository}:{}", requested.tag.as_deref().unwrap_or(tag)),
     }
 }
 

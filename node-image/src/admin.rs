@@ -34,7 +34,7 @@ pub use self::metrics::render as metrics_text;
 const CONNECTIONS_MAX: usize = 64;
 
 /// A client that has not sent its request headers within this time is disconnected.
-const HEAD_PATIENCE: Duration = Duration::from_secs(5);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A snapshot of everything that the endpoints report.
 #[derive(Debug, Clone, Default)]
@@ -138,7 +138,7 @@ where
             // Errors on a client's connection are ignored.
             let _ = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_PATIENCE)
+                .header_read_timeout(HEAD_TIMEOUT)
                 .max_buf_size(16 * 1024)
                 .serve_connection(TokioIo::new(stream), service)
                 .await;

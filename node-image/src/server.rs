@@ -170,7 +170,7 @@ impl EventLoop {
             || replication::wants_turn(core)
             || migration::wants_turn(core)
             || eviction::wants_turn(core)
-            || core.pubsub.bags.has_more()
+            || core.pubsub.batches.has_more()
             || core.store.has_buried()
             || core.store.is_copying();
         if busy {

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_change_is_looked_at_ever_more_rarely_and_a_change_starts_anew() {
+    fn what_does_not_change_is_looked_at_ever_more_rarely_and_a_change_starts_again() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(backoff.after(&waiting("10%"), false, at(0)), SOON);

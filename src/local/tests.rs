@@ -18,7 +18,7 @@ use super::*;
 use crate::api::RedisCluster;
 
 /// Generous, because tests share the host. No measurement depends on it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fake node: prints its arguments and the mounted password, and exits when a file tells it to.
 const NODE: &str = r#"#!/bin/sh
@@ -101,12 +101,12 @@ impl Fixture {
 
     async fn until_running(&self, pod: &str) {
         let running = await_condition(self.api::<Pod>(), pod, conditions::is_pod_running());
-        timeout(PATIENCE, running).await.expect("the pod does not run").unwrap();
+        timeout(TIMEOUT, running).await.expect("the pod does not run").unwrap();
     }
 
     async fn until(&self, pod: &str, wanted: impl Fn(Option<&Pod>) -> bool) {
         let watched = await_condition(self.api::<Pod>(), pod, wanted);
-        timeout(PATIENCE, watched).await.expect("it does not come to pass").unwrap();
+        timeout(TIMEOUT, watched).await.expect("it does not come to pass").unwrap();
     }
 }
 
@@ -145,7 +145,7 @@ async fn a_pods_process_gets_its_arguments_address_and_mounts() {
     let ip = pod.status.unwrap().pod_ip.unwrap();
     assert!(ip.starts_with("127.10."), "{ip}");
     let printed = |log: &str| log.contains("dir /");
-    let log = timeout(PATIENCE, async {
+    let log = timeout(TIMEOUT, async {
         loop {
             let log = fixture.api::<Pod>().logs("n-0", &LogParams::default()).await.unwrap();
             if printed(&log) {
@@ -167,7 +167,7 @@ async fn a_pods_process_gets_its_arguments_address_and_mounts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_dies_is_started_again_and_its_end_is_told() {
+async fn a_process_that_dies_is_started_again_and_its_end_is_reported() {
     let fixture = Fixture::start().await;
     fixture.start_set(1).await;
     fs::write(format!("{}.die", fixture.script.display()), "").unwrap();
@@ -221,7 +221,7 @@ async fn a_claim_that_is_made_again_is_empty_and_its_old_folder_goes() {
     fixture.api::<Pod>().delete("n-0", &DeleteParams::default()).await.unwrap();
     fixture.until("n-0", |pod| pod.is_some_and(|pod| pod.metadata.uid != uid)).await;
     fixture.until_running("n-0").await;
-    let second = timeout(PATIENCE, async {
+    let second = timeout(TIMEOUT, async {
         loop {
             if let Some(second) = only_folder().filter(|second| *second != first) {
                 return second;
@@ -273,7 +273,7 @@ async fn the_kube_client_creates_lists_patches_watches_and_deletes() {
 
     let mut seen = Vec::new();
     while seen.len() < 3 {
-        let event = timeout(PATIENCE, stream.try_next()).await.expect("no event").unwrap();
+        let event = timeout(TIMEOUT, stream.try_next()).await.expect("no event").unwrap();
         match event.expect("the watch ended") {
             WatchEvent::Modified(_) => seen.push("modified"),
             WatchEvent::Deleted(_) => seen.push("deleted"),
@@ -286,7 +286,7 @@ async fn the_kube_client_creates_lists_patches_watches_and_deletes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_cluster_is_refused_and_a_good_one_scales_by_the_scale_door() {
+async fn a_wrong_cluster_is_refused_and_a_good_one_scales_by_the_subresource() {
     let fixture = Fixture::start().await;
     let clusters = fixture.api::<RedisCluster>();
     let of = ApiResource::erase::<RedisCluster>(&());

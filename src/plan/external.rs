@@ -17,7 +17,7 @@ use crate::resources::{EXTERNAL_PORT, Kind, external_name};
 pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
     let external = &context.cluster.external;
     for member in context.topology.members.values().filter(|member| !member.pod.deleting) {
-        let Some(told) = &member.state.external else {
+        let Some(reported) = &member.state.external else {
             if external.kind != ExternalKind::None {
                 let message = "this node version does not support external access; run kubectl \
                                holdfast restart to update the image";
@@ -34,7 +34,7 @@ pub(super) fn announce_addresses(context: &Context<'_>, plan: &mut Plan) {
             (_, None) => None,
         };
         match address {
-            Some(address) if address != *told => {
+            Some(address) if address != *reported => {
                 plan.steps.push(Step::TellExternal { on: member.address(), address });
             }
             Some(_) => {}

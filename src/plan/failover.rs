@@ -110,7 +110,8 @@ fn is_still_terminating(context: &Context<'_>, down: &FailedPrimary<'_, '_>) -> 
 fn failed_primaries<'t, 'a>(context: &'t Context<'a>) -> Vec<FailedPrimary<'t, 'a>> {
     let topology = &context.topology;
     let members = topology.members.values().filter(|member| !member.slots.is_empty());
-    let answering = members.filter(|one| one.is_lame() || one.is_loading() || one.is_outside_set);
+    let answering =
+        members.filter(|one| one.has_lost_data() || one.is_loading() || one.is_outside_set);
     let silent = topology.heard.values().filter(|heard| !heard.slots.is_empty());
     let silent = silent.map(|heard| FailedPrimary {
         id: heard.id,
@@ -129,8 +130,11 @@ fn failed_primaries<'t, 'a>(context: &'t Context<'a>) -> Vec<FailedPrimary<'t, '
 
 fn down_member<'t, 'a>(member: &'t Member<'a>) -> FailedPrimary<'t, 'a> {
     let boot_id = member.state.boot_id.clone();
-    let proof =
-        if member.is_lame() { Proof::Lame } else { Proof::NewerBoot { boot_id: boot_id.clone() } };
+    let proof = if member.has_lost_data() {
+        Proof::Lame
+    } else {
+        Proof::NewerBoot { boot_id: boot_id.clone() }
+    };
     FailedPrimary {
         id: member.id,
         shard: Some(member.pod.shard),
@@ -441,8 +445,9 @@ fn reassign_empty(
         return;
     }
     let FailureKind::Lame(lame) = down.how else {
-        let told = topology.members.values().filter(|member| member.peers.contains_key(&down.id));
-        plan.steps.extend(told.map(|member| Step::GiveUp {
+        let reported =
+            topology.members.values().filter(|member| member.peers.contains_key(&down.id));
+        plan.steps.extend(reported.map(|member| Step::GiveUp {
             on: member.address(),
             node_id: down.id,
             proof: proof.clone(),

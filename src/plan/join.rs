@@ -26,16 +26,16 @@ pub(super) fn join(context: &Context<'_>, plan: &mut Plan) {
         members.sort_by_key(|member| (member.pod.shard, member.pod.ordinal));
         members
     };
-    let mut strangers = Vec::new();
+    let mut unknown_peers = Vec::new();
     for (index, one) in members.iter().enumerate() {
         for (distance, other) in members.iter().skip(index + 1).enumerate() {
             if !(one.knows(other) && other.knows(one)) {
-                strangers.push((index, distance, *one, *other));
+                unknown_peers.push((index, distance, *one, *other));
             }
         }
     }
-    let are_many = strangers.len() > PAIRS_MAX;
-    for (index, distance, one, other) in &strangers {
+    let are_many = unknown_peers.len() > PAIRS_MAX;
+    for (index, distance, one, other) in &unknown_peers {
         if are_many && *index != 0 && *distance != 0 {
             continue;
         }

@@ -10,7 +10,7 @@ use super::topology::{Leader, Member, Topology};
 use super::{Plan, Step, WaitingFor};
 
 fn is_served(topology: &Topology<'_>, shard: u16) -> bool {
-    matches!(topology.leader(shard), Leader::Member(it) if !it.slots.is_empty() && !it.is_lame())
+    matches!(topology.leader(shard), Leader::Member(it) if !it.slots.is_empty() && !it.has_lost_data())
 }
 
 /// The node with the most of such data, in this shard or in any that has no primary.

@@ -182,7 +182,7 @@ impl Member<'_> {
         self.state.boot == BootState::Ready
     }
 
-    pub(crate) fn is_lame(&self) -> bool {
+    pub(crate) fn has_lost_data(&self) -> bool {
         self.state.boot == BootState::Lame
     }
 

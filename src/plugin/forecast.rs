@@ -100,10 +100,10 @@ pub(super) fn forecast(cluster: &RedisCluster, spec: RedisClusterSpec) -> Foreca
     }
     let staying: u32 = counts.iter().map(|count| u32::from(*count)).sum();
     let mut shares = even_shares(u16::try_from(staying + leaving).unwrap_or(u16::MAX), &counts);
-    let (wish, pairs) = (&spec.rebalance, counts.iter().copied().zip(shares.iter().copied()));
-    if wish.policy == RebalancePolicy::Memory {
+    let (requested, pairs) = (&spec.rebalance, counts.iter().copied().zip(shares.iter().copied()));
+    if requested.policy == RebalancePolicy::Memory {
         shares = shares_by_bytes(&next, &sizes);
-    } else if !are_too_uneven(wish.policy, wish.tolerance_percent, pairs) {
+    } else if !are_too_uneven(requested.policy, requested.tolerance_percent, pairs) {
         // The remaining shards give up no slots.
         shares.clone_from(&counts);
     }
@@ -192,20 +192,20 @@ fn partially_validated(object: &RedisCluster) -> (ValidatedCluster, Vec<InvalidS
 }
 
 fn revision_of(object: &RedisCluster) -> String {
-    let (wish, _) = partially_validated(object);
-    revision(&wish, wish.new_cluster_id)
+    let (requested, _) = partially_validated(object);
+    revision(&requested, requested.new_cluster_id)
 }
 
 /// The reasons for which the API server or the operator will reject the spec.
 fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
-    let (wish, faults) = partially_validated(next);
+    let (requested, faults) = partially_validated(next);
     let broken =
         violated_rules(next, Some(cluster)).map(|rule| format!("{}: {}", rule.path, rule.message));
     let mut all: BTreeSet<String> = faults.iter().map(ToString::to_string).chain(broken).collect();
     let shards = cluster.status.iter().flat_map(|status| &status.shard_status);
     let used: u64 = shards.map(|shard| shard.used_bytes.unsigned_abs()).sum();
-    let room = wish.room_bytes().map(|room| room.saturating_mul(wish.shards.into()));
-    if let Some(room) = room.filter(|room| wish.shards < cluster.spec.shards && *room < used) {
+    let room = requested.room_bytes().map(|room| room.saturating_mul(requested.shards.into()));
+    if let Some(room) = room.filter(|room| requested.shards < cluster.spec.shards && *room < used) {
         all.insert(format!(
             "the remaining shards have room for {}, but the data takes {}",
             bytes(room),
@@ -213,7 +213,7 @@ fn refusals(cluster: &RedisCluster, next: &RedisCluster) -> Vec<String> {
         ));
     }
     let refused = all.into_iter().map(|why| format!("the change will be refused: {why}"));
-    refused.chain(memory_notes(cluster, &wish)).chain(wish.min_copies_warning()).collect()
+    refused.chain(memory_notes(cluster, &requested)).chain(requested.min_copies_warning()).collect()
 }
 
 /// Notes on how the operator will treat the memory settings. Shard sizes in the status are only
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn another_spec_tells_of_pods_that_are_replaced_and_of_data_that_do_not_fit() {
+    fn another_spec_reports_pods_that_are_replaced_and_of_data_that_do_not_fit() {
         let to = |spec| forecast(&three_shards(), serde_json::from_value(spec).unwrap());
         assert_eq!(to(json!({"shards": 3, "config": {"timeout": 5}})).pods_to_replace, 0);
         let small = to(json!({"shards": 2, "resources": {"limits": {"memory": "8Gi"}}}));
@@ -389,8 +389,9 @@ mod tests {
         };
         assert_eq!([1, 3, 8].map(seconds), [6 * 57, 2 * 57, 2 * 57]);
         let alone = json!({"shards": 3, "replicasPerShard": 0, "image": {"tag": "2"}});
-        let told = forecast(&three_shards(), serde_json::from_value(alone).unwrap()).to_string();
-        assert!(told.contains("is down") && !told.contains("no downtime"), "{told}");
+        let reported =
+            forecast(&three_shards(), serde_json::from_value(alone).unwrap()).to_string();
+        assert!(reported.contains("is down") && !reported.contains("no downtime"), "{reported}");
     }
 
     #[test]

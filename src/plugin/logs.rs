@@ -85,7 +85,7 @@ pub(super) async fn show(
     let pods: Api<Pod> = Api::namespaced(session.client.clone(), &session.namespace);
     let mut names: Vec<String> =
         session.pods(name).await?.iter().map(ResourceExt::name_any).collect();
-    names.retain(|pod| options.pod.as_ref().is_none_or(|wished| wished == pod));
+    names.retain(|pod| options.pod.as_ref().is_none_or(|desired| desired == pod));
     if names.is_empty() {
         let which = options.pod.as_deref().unwrap_or("yet");
         return Err(PluginError::Order(format!("{name} has no pod {which}")));
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_told_in_words() {
+    fn a_line_is_described_in_prose() {
         let line = |text: &str| Line { pod: "cache-0-0".into(), text: text.into() };
         let event = r#"{"timestamp":"2026-12-19T12:00:01.123456Z","level":"INFO",
             "fields":{"message":"Ready.","port":6379},"target":"x"}"#;

@@ -167,13 +167,13 @@ pub(super) async fn fence(
     session: &Session,
     name: &str,
     pod: &str,
-    wished: bool,
+    desired: bool,
 ) -> Result<(), PluginError> {
     let mut edits_left = EDITS;
     loop {
         let cluster = session.cluster(name).await?;
         edits_left -= 1;
-        if let Some(patch) = fence_edit(&cluster, pod, wished)? {
+        if let Some(patch) = fence_edit(&cluster, pod, desired)? {
             match edit(session, name, patch).await {
                 Err(PluginError::Api { source, .. }) if edits_left > 0 && is_conflict(&source) => {
                     continue;
@@ -181,7 +181,7 @@ pub(super) async fn fence(
                 result => result?,
             }
         }
-        if !wished {
+        if !desired {
             session.say(format!("{pod} is no longer fenced."));
         } else if cluster.status.is_some_and(|status| leads(&status, pod)) {
             session.say(format!("{pod} is fenced and will switch over when a replica is ready."));
@@ -202,18 +202,18 @@ fn is_conflict(error: &kube::Error) -> bool {
 fn fence_edit(
     cluster: &RedisCluster,
     pod: &str,
-    wished: bool,
+    desired: bool,
 ) -> Result<Option<Value>, PluginError> {
     let name = cluster.name_any();
     let mut fenced = fenced_pods(cluster);
-    let changes = if wished { fenced.insert(pod.to_owned()) } else { fenced.remove(pod) };
+    let changes = if desired { fenced.insert(pod.to_owned()) } else { fenced.remove(pod) };
     if !changes {
         return Ok(None);
     }
     let is_there = |(shard, ordinal): (u16, u16)| {
         shard < cluster.spec.shards && ordinal <= u16::from(cluster.spec.replicas_per_shard)
     };
-    if wished && !parse_pod_name(&name, pod).is_some_and(is_there) {
+    if desired && !parse_pod_name(&name, pod).is_some_and(is_there) {
         return Err(PluginError::Order(format!("{name} has no data pod {pod}")));
     }
     let value = (!fenced.is_empty()).then(|| json!(fenced).to_string());
@@ -304,8 +304,8 @@ mod tests {
             }))
             .unwrap()
         };
-        let edit = |fence: &str, pod: &str, wished: bool| {
-            let patch = fence_edit(&cluster(fence), pod, wished).unwrap()?;
+        let edit = |fence: &str, pod: &str, desired: bool| {
+            let patch = fence_edit(&cluster(fence), pod, desired).unwrap()?;
             assert_eq!(patch["metadata"]["resourceVersion"], "7");
             Some(patch["metadata"]["annotations"][ANNOTATION_FENCED].clone())
         };

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_is_told_and_what_is_as_it_should_be_is_not() {
+    fn what_goes_on_is_reported_and_what_is_as_it_should_be_is_not() {
         let text = whole(&cluster(), false, false);
         assert!(text.starts_with("cache  Scaling  1/2 shards, 3/4 nodes, 16384 of 16384 slots\n"));
         assert!(text.contains("ScaleOut [########............] 40%, 20s left: slots move\n"));

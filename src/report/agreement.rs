@@ -25,9 +25,9 @@ pub(super) fn first_difference(
             return Some(difference);
         }
     }
-    let wished = usize::from(cluster.shards) * (usize::from(cluster.replicas_per_shard) + 1);
-    if observed.pods.len() != wished || topology.members.len() != wished {
-        return Some(format!("there are {} pods, but {wished} are desired", observed.pods.len()));
+    let desired = usize::from(cluster.shards) * (usize::from(cluster.replicas_per_shard) + 1);
+    if observed.pods.len() != desired || topology.members.len() != desired {
+        return Some(format!("there are {} pods, but {desired} are desired", observed.pods.len()));
     }
     let everybody: BTreeSet<NodeId> = topology.members.keys().copied().collect();
     topology.members.values().find_map(|member| view_differs(topology, &everybody, member))

@@ -260,10 +260,10 @@ impl<'f, 'a> Facts<'f, 'a> {
             );
         }
         let members: Vec<_> = self.topology.members.values().collect();
-        let strangers = members.iter().find(|member| {
+        let unknown_peers = members.iter().find(|member| {
             members.iter().any(|other| other.id != member.id && !member.knows(other))
         });
-        match strangers {
+        match unknown_peers {
             Some(member) => {
                 (false, "NodesUnknown", format!("{} does not know every node", member.pod.name))
             }
@@ -370,15 +370,15 @@ impl<'f, 'a> Facts<'f, 'a> {
         let recorded = self.observed.carried.cluster_id.as_deref();
         let cluster_id = recorded.and_then(|id| id.parse().ok());
         let text = configuration(self.cluster, cluster_id.unwrap_or(self.cluster.new_cluster_id));
-        let wished = revision_of(&text);
+        let desired = revision_of(&text);
         let report = |state: &'f NodeState| (&state.config_revision, &state.config_fault);
-        self.taken_over(wished, report, "OptionRefused", "the configuration")
+        self.taken_over(desired, report, "OptionRefused", "the configuration")
     }
 
     /// Whether every node reports that it has applied this revision of a file.
     pub(super) fn taken_over(
         &self,
-        wished: &str,
+        desired: &str,
         report: impl Fn(&'f NodeState) -> (&'f String, &'f String),
         refused: &'static str,
         what: &str,
@@ -392,7 +392,7 @@ impl<'f, 'a> Facts<'f, 'a> {
                     format!("{} rejected a setting: {fault}", member.pod.name),
                 );
             }
-            if revision != wished {
+            if revision != desired {
                 let message = format!("{} has not applied {what} yet", member.pod.name);
                 return (false, "NodesPending", message);
             }

@@ -47,9 +47,9 @@ fn of_primaries(standing: &RedisClusterStatus, status: &RedisClusterStatus) -> V
     let shards = standing.shard_status.iter().zip(&status.shard_status);
     let changed = shards
         .filter(|(old, new)| standing.formed && new.slot_count > 0 && new.primary != old.primary);
-    let told =
+    let reported =
         changed.map(|(_, new)| format!("{} is now the primary of shard {}", new.primary, new.id));
-    told.map(|text| note(false, "PrimaryChanged", text)).collect()
+    reported.map(|text| note(false, "PrimaryChanged", text)).collect()
 }
 
 /// Replaces node IDs in the messages with pod names, which users recognize.

@@ -16,18 +16,18 @@ const REJECTED_MAX: usize = 64;
 impl Facts<'_, '_> {
     pub(super) fn users(&self) -> Vec<UserStatus> {
         let members = &self.topology.members;
-        let wished = users_text(self.cluster, &self.observed.passwords).ok();
-        let applied = wished.map(|(_, revision)| revision).filter(|revision| {
+        let desired = users_text(self.cluster, &self.observed.passwords).ok();
+        let applied = desired.map(|(_, revision)| revision).filter(|revision| {
             let mut states = members.values().map(|member| member.state);
             !members.is_empty()
                 && states
                     .all(|state| state.users_revision == *revision && state.users_fault.is_empty())
         });
-        let told = |user: &User| UserStatus {
+        let reported = |user: &User| UserStatus {
             name: user.name.clone(),
             applied_revision: applied.clone().unwrap_or_default(),
         };
-        self.cluster.users.iter().map(told).collect()
+        self.cluster.users.iter().map(reported).collect()
     }
 
     pub(super) fn config(&self) -> Option<ConfigStatus> {
@@ -44,11 +44,11 @@ impl Facts<'_, '_> {
 
     /// The options that wait for a restart of at least one pod.
     pub(super) fn pending_restart(&self) -> Vec<String> {
-        let wished = &self.cluster.config.at_start;
+        let desired = &self.cluster.config.at_start;
         let mut names = BTreeSet::new();
         for has in self.observed.pods.iter().map(|pod| &pod.options) {
-            let named = wished.keys().chain(has.keys());
-            names.extend(named.filter(|name| wished.get(*name) != has.get(*name)));
+            let named = desired.keys().chain(has.keys());
+            names.extend(named.filter(|name| desired.get(*name) != has.get(*name)));
         }
         let waits = self.memory.awaits_pods.then(|| "maxmemory".to_owned());
         names.into_iter().cloned().chain(waits).collect()
@@ -58,7 +58,9 @@ impl Facts<'_, '_> {
     pub(super) fn certificate(&self) -> Option<CertificateState> {
         let shown = self.topology.members.values().filter_map(|one| one.state.certificate.as_ref());
         match (shown.min_by_key(|shown| shown.not_after_ms), &self.observed.certificate) {
-            (Some(told), _) | (None, Some(CertificateFact::Readable(told))) => Some(told.clone()),
+            (Some(reported), _) | (None, Some(CertificateFact::Readable(reported))) => {
+                Some(reported.clone())
+            }
             (None, _) => None,
         }
     }

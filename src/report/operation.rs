@@ -57,10 +57,10 @@ pub(super) fn operation(
         "Update" => {
             let pods = facts.observed.pods.iter();
             let new = pods.filter(|pod| pod.revision == revision && pod.ready).count() as i32;
-            let wished = facts.cluster.shards * (facts.cluster.replicas_per_shard + 1);
-            operation.progress_percent = Some((100 * new / i32::from(wished)).min(100));
+            let desired = facts.cluster.shards * (facts.cluster.replicas_per_shard + 1);
+            operation.progress_percent = Some((100 * new / i32::from(desired)).min(100));
             if facts.waiting(NEEDS_A_PERSON).is_none() {
-                let done = f64::from(new) / f64::from(wished);
+                let done = f64::from(new) / f64::from(desired);
                 operation.eta_seconds = eta_seconds(now_ms - started_at_ms, done);
             }
         }

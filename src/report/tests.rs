@@ -271,7 +271,7 @@ fn a_cluster_is_being_created_until_it_is_ready_for_the_first_time() {
 /// A cluster that lacks a replica must not stay Healing for as long as no Kubernetes node has room
 /// for the pod.
 #[test]
-fn a_cluster_is_degraded_when_a_copy_is_missing_for_long_and_nothing_mends_it() {
+fn a_cluster_is_degraded_when_a_copy_is_missing_for_long_and_nothing_repairs_it() {
     let mut fixture = at_rest();
     fixture.object.status = Some(fixture.report().status);
     fixture.observed.pods[1].view = NodeView::NotAsked;
@@ -307,7 +307,7 @@ fn lost_slots_are_a_risk_and_a_warning_once() {
 }
 
 #[test]
-fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
+fn an_invalid_spec_changes_nothing_but_what_is_said_of_it() {
     let mut fixture = at_rest();
     let standing = fixture.report().status;
     fixture.object.status = Some(standing.clone());
@@ -320,7 +320,7 @@ fn an_invalid_wish_changes_nothing_but_what_is_said_of_it() {
 
 /// A mistyped option must not freeze the conditions, or no alert would report an outage.
 #[test]
-fn an_outage_is_told_beside_an_invalid_wish() {
+fn an_outage_is_reported_beside_an_invalid_spec() {
     let mut fixture = at_rest();
     let (about, message) = ("cache".into(), "no room".into());
     fixture.plan.waiting_on.push(Waiting { reason: WaitingFor::NoRoom, about, message });
@@ -338,24 +338,24 @@ fn an_outage_is_told_beside_an_invalid_wish() {
 /// If a renewal has a broken key, the nodes keep the old certificate. The status and the alert must
 /// then use the old one too.
 #[test]
-fn the_certificate_that_is_told_is_one_that_nodes_show() {
+fn the_certificate_that_is_reported_is_one_that_nodes_show() {
     let mut fixture = at_rest();
     fixture.object.spec.tls = serde_json::from_value(json!({"secretName": "tls"})).unwrap();
     let soon_ms = fixture.observed.at_ms + 1000;
     let renewed = CertificateState { serial: "2".into(), not_after_ms: 2 * soon_ms };
     fixture.observed.certificate = Some(CertificateFact::Readable(renewed));
-    let told = |fixture: &Fixture| {
+    let reported = |fixture: &Fixture| {
         let status = fixture.report().status;
         (status.certificate.clone().unwrap().serial, condition(&status, "TLSReady").1)
     };
-    assert_eq!(told(&fixture), ("2".into(), "CertificateValid".into()));
+    assert_eq!(reported(&fixture), ("2".into(), "CertificateValid".into()));
     fixture.state(1).certificate =
         Some(CertificateState { serial: "1".into(), not_after_ms: soon_ms });
-    assert_eq!(told(&fixture), ("1".into(), "CertificateValid".into()));
+    assert_eq!(reported(&fixture), ("1".into(), "CertificateValid".into()));
     fixture.observed.at_ms = soon_ms;
-    assert_eq!(told(&fixture).1, "CertificateExpired");
+    assert_eq!(reported(&fixture).1, "CertificateExpired");
     fixture.state(1).certificate_fault = "the key is another one's".into();
-    assert_eq!(told(&fixture).1, "CertificateRefused");
+    assert_eq!(reported(&fixture).1, "CertificateRefused");
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn a_new_password_of_the_default_user_is_applied_when_every_node_takes_it() {
 
 /// The step must name the missing Secret, not the pods that cannot run because of it.
 #[test]
-fn a_secret_that_is_waited_for_is_told_before_what_follows_from_it() {
+fn a_secret_that_is_waited_for_is_reported_before_what_follows_from_it() {
     let mut fixture = at_rest();
     fixture.observed.pods[0].view = NodeView::NotAsked;
     for (reason, about) in [(WaitingFor::PodRunning, "cache-0-0"), (WaitingFor::Secret, "Secret a")]

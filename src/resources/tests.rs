@@ -27,7 +27,7 @@ fn stateful_set_of(spec: Value) -> Value {
 }
 
 #[test]
-fn the_same_wish_renders_the_same_bytes() {
+fn the_same_spec_renders_the_same_bytes() {
     let spec = json!({"shards": 3, "storage": {"size": "1Gi"}});
     let (one, two) = (cluster(spec.clone()), cluster(spec));
     let shards = BTreeMap::from([(0, 2), (1, 2), (2, 2)]);
@@ -147,7 +147,7 @@ fn what_runs_beside_the_node_has_no_more_rights_than_it() {
 }
 
 #[test]
-fn a_shard_that_is_down_takes_no_other_with_it_unless_that_is_wished() {
+fn a_shard_that_is_down_takes_no_other_with_it_unless_that_is_desired() {
     let last_word = |spec: Value| {
         let cluster = cluster(spec);
         let text = configuration(&cluster, cluster.new_cluster_id);
@@ -352,7 +352,7 @@ fn the_bus_is_for_nodes_and_the_control_port_for_the_operator() {
 }
 
 #[test]
-fn copies_of_a_shard_are_kept_apart_as_much_as_is_wished() {
+fn copies_of_a_shard_are_kept_apart_as_much_as_is_desired() {
     let places = |spec: Value, when: &str| -> Vec<String> {
         let manifest = stateful_set_of(spec);
         let apart = &manifest["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"];
@@ -370,7 +370,7 @@ fn copies_of_a_shard_are_kept_apart_as_much_as_is_wished() {
 }
 
 #[test]
-fn a_wished_affinity_counts_beside_the_one_that_keeps_a_shard_apart() {
+fn a_desired_affinity_counts_beside_the_one_that_keeps_a_shard_apart() {
     let when = "requiredDuringSchedulingIgnoredDuringExecution";
     let set = stateful_set_of(json!({"shards": 1, "scheduling": {
         "spread": {"node": "Required"},

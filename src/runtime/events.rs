@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_is_counted_and_told_only_after_a_while() {
+    fn a_repetition_is_counted_and_reported_only_after_a_while() {
         let (events, start) = (Events::new("a".into()), Instant::now());
         assert_eq!(events.writing(&sentence("x"), start), Write::New);
         events.remember(sentence("x"), "cache.1".into(), start);

@@ -180,8 +180,8 @@ async fn attempt(
     if !watched.may_take(&lease, &settings.identity, Instant::now()) {
         return Ok(Attempt::HeldBy(holder_of(&lease)));
     }
-    let wished = taken(Some(&lease), settings);
-    match api.replace(&settings.name, &PostParams::default(), &wished).await {
+    let desired = taken(Some(&lease), settings);
+    match api.replace(&settings.name, &PostParams::default(), &desired).await {
         Ok(lease) => Ok(Attempt::Taken(lease)),
         Err(kube::Error::Api(status)) if status.code == 409 => {
             Ok(Attempt::HeldBy("another operator".to_owned()))
@@ -249,9 +249,9 @@ impl Leadership {
             return Ok(());
         }
         let token = seen.saturating_add(1);
-        let mut wished = lease.clone();
-        wished.annotations_mut().insert(ANNOTATION_TOKEN.to_owned(), token.to_string());
-        *lease = self.write(wished).await?;
+        let mut desired = lease.clone();
+        desired.annotations_mut().insert(ANNOTATION_TOKEN.to_owned(), token.to_string());
+        *lease = self.write(desired).await?;
         self.token.store(token, Ordering::Release);
         tracing::info!(
             target: LOG, token,
@@ -316,19 +316,19 @@ impl Leadership {
     /// Releases the Lease, so that the next leader does not have to wait.
     pub async fn release(&self) -> Result<(), LeaseError> {
         let mut lease = self.lease.lock().await;
-        let mut wished = lease.clone();
-        if let Some(spec) = wished.spec.as_mut() {
+        let mut desired = lease.clone();
+        if let Some(spec) = desired.spec.as_mut() {
             spec.holder_identity = Some(String::new());
             spec.lease_duration_seconds = Some(1);
         }
-        *lease = self.write(wished).await?;
+        *lease = self.write(desired).await?;
         Ok(())
     }
 
-    async fn write(&self, wished: Lease) -> Result<Lease, LeaseError> {
+    async fn write(&self, desired: Lease) -> Result<Lease, LeaseError> {
         let name = || self.settings.name.clone();
         let params = PostParams::default();
-        let write = self.api.replace(&self.settings.name, &params, &wished);
+        let write = self.api.replace(&self.settings.name, &params, &desired);
         match tokio::time::timeout(self.settings.retry_period, write).await {
             Ok(Ok(lease)) => Ok(lease),
             Ok(Err(kube::Error::Api(status))) if status.code == 409 => {

@@ -179,7 +179,7 @@ mod tests {
         });
         assert_eq!(faults(fine), Vec::<String>::new());
         let apparmor = "container.apparmor.security.beta.kubernetes.io/node";
-        for (field, wish) in [
+        for (field, requested) in [
             ("labels.team", json!({"labels": {"team": "my shop"}})),
             ("labels.my team", json!({"labels": {"my team": "shop"}})),
             ("labels.-a", json!({"labels": {"-a": "shop"}})),
@@ -193,7 +193,7 @@ mod tests {
                 json!({"sidecars": [{"name": "a", "image": "b", "env": {"1A": "x"}}]}),
             ),
         ] {
-            assert_eq!(faults(wish), [format!("spec.podTemplate.{field}")]);
+            assert_eq!(faults(requested), [format!("spec.podTemplate.{field}")]);
         }
     }
 }

@@ -27,7 +27,7 @@ fn paths(spec: serde_json::Value) -> Vec<String> {
 }
 
 #[test]
-fn the_smallest_wish_is_complete() {
+fn the_smallest_spec_is_complete() {
     let cluster = validate(&object(serde_json::json!({"shards": 3})), &defaults()).unwrap();
     assert_eq!((cluster.shards, cluster.replicas_per_shard), (3, 1));
     assert_eq!(cluster.image, "holdfast/node:0.1.0");
@@ -41,7 +41,7 @@ fn the_smallest_wish_is_complete() {
 
 /// `holdfast local` has no DNS, so a client could not follow a redirect to a hostname there.
 #[test]
-fn where_names_cannot_be_looked_up_clients_are_told_addresses_also_with_tls() {
+fn where_names_cannot_be_looked_up_clients_get_addresses_also_with_tls() {
     let spec = serde_json::json!({"shards": 3, "tls": {"secretName": "cert"}});
     for has_dns in [true, false] {
         let cluster = validate(&object(spec.clone()), &Defaults { has_dns, ..defaults() });
@@ -90,18 +90,18 @@ fn every_fault_is_named_by_its_field() {
 
 #[test]
 fn memory_may_be_auto_a_percentage_or_a_quantity() {
-    for (wish, expected) in [("auto", 3 << 28), ("50%", 1 << 29), ("100Mi", 100 << 20)] {
+    for (requested, expected) in [("auto", 3 << 28), ("50%", 1 << 29), ("100Mi", 100 << 20)] {
         let spec = serde_json::json!({
-            "shards": 1, "maxMemory": wish, "resources": {"limits": {"memory": "1Gi"}},
+            "shards": 1, "maxMemory": requested, "resources": {"limits": {"memory": "1Gi"}},
         });
         let cluster = validate(&object(spec), &defaults()).unwrap();
-        assert_eq!(cluster.max_memory_bytes, Some(expected), "{wish}");
+        assert_eq!(cluster.max_memory_bytes, Some(expected), "{requested}");
     }
-    for wish in ["0%", "101%", "lots", "0"] {
+    for requested in ["0%", "101%", "lots", "0"] {
         let spec = serde_json::json!({
-            "shards": 1, "maxMemory": wish, "resources": {"limits": {"memory": "1Gi"}},
+            "shards": 1, "maxMemory": requested, "resources": {"limits": {"memory": "1Gi"}},
         });
-        assert_eq!(paths(spec), ["spec.maxMemory"], "{wish}");
+        assert_eq!(paths(spec), ["spec.maxMemory"], "{requested}");
     }
 }
 

@@ -30,12 +30,12 @@ impl Node {
         if claimer == header.sender {
             self.apply_claim(claimer, header.config_epoch, &header.slots);
         }
-        self.tell_newer_claims(link, header);
+        self.report_newer_claims(link, header);
     }
 
     /// Sends an UPDATE for each owner with a newer epoch of slots that the sender advertises. That
     /// owner may be the sender's own primary, whose last claim the sender may have missed.
-    pub(crate) fn tell_newer_claims(&mut self, link: LinkId, header: &Header) {
+    pub(crate) fn report_newer_claims(&mut self, link: LinkId, header: &Header) {
         let disputed = header.slots.difference(&self.slots.of(header.sender));
         let newer: Vec<_> = self
             .slots
@@ -44,7 +44,7 @@ impl Node {
             .map(|(owner, _)| owner)
             .collect();
         for owner in newer {
-            let claim_pending = owner == self.id && self.told.is_some();
+            let claim_pending = owner == self.id && self.reported.is_some();
             if !claim_pending {
                 self.reply(link, header.sender, &self.update_about(owner), None);
             }
@@ -60,7 +60,7 @@ impl Node {
     }
 
     /// Handles an UPDATE: an owner's claim, relayed by a third node.
-    pub(crate) fn told_update(&mut self, node: NodeId, config_epoch: u64, slots: &SlotSet) {
+    pub(crate) fn reported_update(&mut self, node: NodeId, config_epoch: u64, slots: &SlotSet) {
         if node == self.id {
             return;
         }
@@ -81,7 +81,7 @@ impl Node {
         self.drop_unclaimed(node, slots);
         self.apply_claim(node, config_epoch, slots);
         if self.primary == Some(node) {
-            self.ask_anew(config_epoch);
+            self.ask_again(config_epoch);
         }
     }
 
@@ -138,7 +138,7 @@ impl Node {
             }
             if newcomer && !self.slots.has_slots(loser) {
                 self.lease_passes(loser, claimer);
-                self.inherit_wish_for_replicas(loser, claimer);
+                self.inherit_need_for_replicas(loser, claimer);
             }
         }
         let dropped = self.slots_to_drop(claimer, &lost);
@@ -155,10 +155,15 @@ impl Node {
 
     fn is_newer(&self, epoch: u64, owner: NodeId) -> bool {
         // Our unannounced claim yields to an announced claim with the same epoch.
-        let is_untold = owner == self.id
-            && self.told.as_ref().is_some_and(|told| told.config_epoch < self.config_epoch);
+        let is_unreported = owner == self.id
+            && self
+                .reported
+                .as_ref()
+                .is_some_and(|reported| reported.config_epoch < self.config_epoch);
         let ours = self.config_epoch_of(owner);
-        self.config.is(Mutant::BelievesOldEpochs) || epoch > ours || (is_untold && epoch == ours)
+        self.config.is(Mutant::BelievesOldEpochs)
+            || epoch > ours
+            || (is_unreported && epoch == ours)
     }
 
     /// Handles a loss of this shard's slots. After the last one, this node may follow the winner.
@@ -252,7 +257,7 @@ impl Node {
     /// Becomes a replica of `primary`. `replaced` means that it took exactly the slots of this
     /// shard's previous primary.
     pub(crate) fn follow(&mut self, primary: NodeId, replaced: bool) {
-        self.begin_reign_of(primary, replaced);
+        self.begin_term_of(primary, replaced);
         if self.primary.is_none() || !replaced {
             self.migrating.clear();
             self.importing.clear();
@@ -275,7 +280,7 @@ impl Node {
         self.end_manual_failover();
         self.election = crate::election::Election::default();
         // Discard any claim of ours that is still waiting for the disk: it must not be announced.
-        self.told = None;
+        self.reported = None;
         self.changed();
         self.broadcast_pong();
     }

@@ -45,8 +45,8 @@ impl Ports {
     /// one is not set.
     pub fn like(self, door: ClientListener) -> u16 {
         let Self { plain, tls } = self;
-        let (wished, other) = if door.secured { (tls, plain) } else { (plain, tls) };
-        if wished == 0 { other } else { wished }
+        let (desired, other) = if door.secured { (tls, plain) } else { (plain, tls) };
+        if desired == 0 { other } else { desired }
     }
 }
 

@@ -58,9 +58,9 @@ impl Node {
     /// Assigns its ticket to a claim made in this turn. Without a ticket, opens the gate.
     fn settle_gate(&mut self, ticket: Option<Ticket>) {
         let ticket = ticket.or(self.has_unrecorded_slots().then_some(self.ticket));
-        match (&mut self.told, ticket) {
-            (Some(told), Some(_)) if told.until.is_none() => told.until = ticket,
-            (Some(told), None) if told.until.is_none() => self.told = None,
+        match (&mut self.reported, ticket) {
+            (Some(reported), Some(_)) if reported.until.is_none() => reported.until = ticket,
+            (Some(reported), None) if reported.until.is_none() => self.reported = None,
             _ => {}
         }
     }
@@ -86,11 +86,11 @@ impl Node {
             self.broadcast_pong();
             return;
         }
-        match &mut self.told {
+        match &mut self.reported {
             // A second claim before the first is durable: both wait for the second.
-            Some(told) => told.until = None,
+            Some(reported) => reported.until = None,
             None => {
-                self.told = Some(Announced {
+                self.reported = Some(Announced {
                     primary: self.primary,
                     config_epoch: self.own_config_epoch(),
                     slots: self.own_slots(),
@@ -106,12 +106,13 @@ impl Node {
         if self.has_unrecorded_slots() {
             return;
         }
-        let is_open = |told: &mut Announced| told.until.is_some_and(|until| until <= self.durable);
-        if let Some(told) = self.told.take_if(is_open) {
+        let is_open =
+            |reported: &mut Announced| reported.until.is_some_and(|until| until <= self.durable);
+        if let Some(reported) = self.reported.take_if(is_open) {
             self.reroute = true;
             // A new epoch on a node without slots can wait for its heartbeats. When 100 new nodes
             // start with the same epoch, each takes dozens of new ones.
-            if !told.slots.is_empty() || !self.own_slots().is_empty() {
+            if !reported.slots.is_empty() || !self.own_slots().is_empty() {
                 self.broadcast_pong();
             }
         }
@@ -137,13 +138,13 @@ mod tests {
     use crate::event::{CommandFacts, Event, Millis, Token};
     use crate::{Config, Ready};
 
-    fn told(node: &mut Node, command: ClusterCommand) -> Ready {
+    fn reported(node: &mut Node, command: ClusterCommand) -> Ready {
         let facts = CommandFacts::default();
         node.handle(Millis(2000), Event::Command { token: Token(1), command, facts })
     }
 
     #[test]
-    fn texts_are_numbered_across_lives_and_some_must_be_in_the_file_itself() {
+    fn texts_are_numbered_across_restarts_and_some_must_be_in_the_file_itself() {
         let node = |text: Option<&str>| Node::new(Config::default(), text, [7; 32]).unwrap();
         let mut text = None;
         for life in 1..4 {
@@ -155,10 +156,10 @@ mod tests {
         }
         let mut node = node(text.as_deref());
         node.handle(Millis(1000), Event::Tick);
-        let same = told(&mut node, ClusterCommand::SaveConfig).persist.unwrap();
+        let same = reported(&mut node, ClusterCommand::SaveConfig).persist.unwrap();
         assert_eq!((same.ticket, same.whole), (Ticket(5), true));
-        let soft = told(&mut node, ClusterCommand::Reset { hard: false }).persist.unwrap();
+        let soft = reported(&mut node, ClusterCommand::Reset { hard: false }).persist.unwrap();
         assert!(!soft.whole);
-        assert!(told(&mut node, ClusterCommand::Reset { hard: true }).persist.unwrap().whole);
+        assert!(reported(&mut node, ClusterCommand::Reset { hard: true }).persist.unwrap().whole);
     }
 }

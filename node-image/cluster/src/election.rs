@@ -346,7 +346,7 @@ impl Node {
     /// Retries the election after learning the primary's last claim. Voters that knew the claim
     /// denied their votes and will now grant them. Redis and Valkey voters deny a second vote, so
     /// with them this retries only if the claim's epoch makes the first attempt useless.
-    pub(crate) fn ask_anew(&mut self, claimed_epoch: u64) {
+    pub(crate) fn ask_again(&mut self, claimed_epoch: u64) {
         let own_voters = self.own_voters();
         let is_over = |asked: &mut Asked| own_voters || asked.epoch <= claimed_epoch;
         if self.election.asked.take_if(is_over).is_some() {
@@ -390,7 +390,7 @@ impl Node {
         self.forget_primary();
         self.slots.assign(&slots, self.id);
         self.adopt_recorded_slots(true);
-        self.begin_own_reign();
+        self.begin_own_term();
         self.enter_lease(old, elected);
         self.migrate_to |= self.peers.values().any(|peer| peer.primary == Some(old));
         self.election = Election::default();

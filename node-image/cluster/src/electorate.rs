@@ -139,11 +139,11 @@ impl Node {
     }
 
     /// Processes the announcement in a Holdfast member's heartbeat.
-    pub(crate) fn learn_voters(&mut self, header: &Header, told: Option<&Announcement>) {
+    pub(crate) fn learn_voters(&mut self, header: &Header, reported: Option<&Announcement>) {
         let Some(peer) = self.peers.get_mut(&header.sender) else { return };
         let known = &mut peer.voting;
-        known.is_too_old = told.is_none();
-        let Some(Announcement { voters, is_stored, is_confirmed }) = told else { return };
+        known.is_too_old = reported.is_none();
+        let Some(Announcement { voters, is_stored, is_confirmed }) = reported else { return };
         // Heartbeats on two links may overtake each other, so nothing here goes back.
         let newest = voters.newest();
         if *is_stored && known.stored.is_none_or(|(set, _)| set < newest) {
@@ -175,7 +175,7 @@ impl Node {
             && !self.config.is(Mutant::KeepsVotesOfRetiredEpoch)
         {
             // The retired voters may have elected another node in the same epoch.
-            self.ask_anew(u64::MAX);
+            self.ask_again(u64::MAX);
         }
         self.electorate.is_news = true;
         self.changed();
@@ -191,7 +191,7 @@ impl Node {
     pub(crate) fn step_voters(&mut self) {
         let is_stored = self.durable >= self.electorate.saved_by;
         let is_changing = self.voters().is_changing();
-        let owns = self.votes(self.id) || self.told.is_some();
+        let owns = self.votes(self.id) || self.reported.is_some();
         let own = &self.electorate.own;
         let is_confirmed =
             is_changing && is_stored && (!owns || self.is_fenced() && self.has_caught_up());
@@ -242,7 +242,7 @@ impl Node {
             Some(all) => all.into_iter().filter(knows).count() >= ARBITER_MAJORITY,
             None => self.slots.owners().all(|id| id == self.id || knows(&id)),
         };
-        has && self.told.is_none() || self.config.is(Mutant::TrustsNewVoters)
+        has && self.reported.is_none() || self.config.is(Mutant::TrustsNewVoters)
     }
 
     fn is_confirmed_by_others(&self) -> bool {

@@ -329,7 +329,7 @@ impl Node {
         if self.is_replica_node(id) || self.is_arbiter(id) {
             return Err("ERR I can only replicate a master, not a replica.".to_owned());
         }
-        let has_own_keys = facts.keys > 0 && !self.reigns.has_orphaned_data;
+        let has_own_keys = facts.keys > 0 && !self.terms.has_orphaned_data;
         if self.is_primary() && (self.slots.has_slots(self.id) || has_own_keys) {
             return Err(
                 "ERR To set a master the node must be empty and without assigned slots.".to_owned()
@@ -350,7 +350,7 @@ impl Node {
             self.end_manual_failover();
             self.election = Election::default();
             self.shard = ShardId(self.rng.bytes());
-            self.reigns.moved();
+            self.terms.moved();
             self.out.flush_all = true;
             self.changed();
             self.broadcast_pong();
@@ -381,9 +381,9 @@ impl Node {
         }
         self.out.flush_all = !self.is_primary();
         self.end_manual_failover();
-        self.told = None;
+        self.reported = None;
         self.primary = None;
-        self.reigns.moved();
+        self.terms.moved();
         let addresses: Vec<_> = self.handshakes.keys().copied().collect();
         for address in addresses {
             let handshake = self.handshakes.remove(&address);

@@ -35,7 +35,7 @@ const NEWS_MS_A_VOTER: u64 = 10;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Suspicions {
     /// There is an unreported change.
-    pub(crate) untold: bool,
+    pub(crate) unreported: bool,
     /// The earliest time of the next report.
     next: Millis,
 }
@@ -110,19 +110,19 @@ impl Node {
     /// Suspects a node and tells the voters without waiting for the next ping.
     pub(crate) fn suspect_aloud(&mut self, id: NodeId) {
         self.suspect(id);
-        self.suspicions.untold = true;
+        self.suspicions.unreported = true;
     }
 
     /// Pings the voters, so that gossip reports new and withdrawn suspicions. This is immediate,
     /// but rate-limited in a large cluster. On an overloaded host every node suspects every other,
     /// and reporting each change would keep the host overloaded.
-    pub(crate) fn tell_suspicions(&mut self) {
-        if !self.suspicions.untold || self.now < self.suspicions.next {
+    pub(crate) fn report_suspicions(&mut self) {
+        if !self.suspicions.unreported || self.now < self.suspicions.next {
             return;
         }
         let voters = self.other_voters();
         let pace_ms = if self.asks_in_turns() { NEWS_MS_A_VOTER * voters.len() as u64 } else { 0 };
-        self.suspicions = Suspicions { untold: false, next: self.now.plus(pace_ms) };
+        self.suspicions = Suspicions { unreported: false, next: self.now.plus(pace_ms) };
         self.ping_all(&voters);
     }
 
@@ -213,7 +213,7 @@ impl Node {
 
     /// Handles a FAIL packet. One from an earlier epoch may have been delayed by a partition. It is
     /// ignored for a Holdfast node that was just heard from, because FAIL would end its lease.
-    pub(crate) fn told_failed(&mut self, header: &Header, id: NodeId) {
+    pub(crate) fn reported_failed(&mut self, header: &Header, id: NodeId) {
         let is_outdated = |peer: &Peer| {
             header.current_epoch < self.current_epoch
                 && peer.kind == Kind::Ours
@@ -258,7 +258,7 @@ impl Node {
             // Withdraw our report, or it would add up with one later suspicion to a majority.
             peer.cleared = Some(self.now);
             if teaches {
-                peer.pulse.was_late();
+                peer.timing.was_late();
             }
         }
         self.log(

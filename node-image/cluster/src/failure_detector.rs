@@ -12,7 +12,7 @@
 //! - **Only replies count.** A node that can send but not receive is as good as gone, because it
 //!   gets no lease.
 //! - **The timeout** is `silence_ms`, or three times the longest usual gap recently seen with that
-//!   peer, up to [`PATIENCE_MAX`] times `silence_ms`. On a busy host every node is late.
+//!   peer, up to [`TIMEOUT_MAX`] times `silence_ms`. On a busy host every node is late.
 //! - **False alarms raise the timeout** in a large cluster, where alarms add load. A peer that was
 //!   marked FAIL, was not replaced and replies again was only late. Its timeout doubles, up to the
 //!   node timeout, and is halved again over time. This lets an overloaded host settle.
@@ -56,7 +56,7 @@ use crate::peer::Kind;
 /// itself, and counts for at most this long.
 const NAP_MS: u64 = CRON_MS + 50;
 /// Usual lateness raises a peer's timeout to at most this multiple of `silence_ms`.
-const PATIENCE_MAX: u64 = 3;
+const TIMEOUT_MAX: u64 = 3;
 /// The timeout, as a multiple of the longest usual gap between replies.
 const GAPS: u64 = 3;
 /// Each reply shrinks the longest gap by 1/this, which halves it in about a minute.
@@ -148,8 +148,8 @@ impl PeerTiming {
     }
 
     /// The timeout: at least `least_ms`. False alarms raise it no further than `most_ms`.
-    fn patience_ms(&self, least_ms: u64, most_ms: u64) -> u64 {
-        let usual_ms = (self.gap_us * GAPS / 1000).clamp(least_ms, least_ms * PATIENCE_MAX);
+    fn timeout_ms(&self, least_ms: u64, most_ms: u64) -> u64 {
+        let usual_ms = (self.gap_us * GAPS / 1000).clamp(least_ms, least_ms * TIMEOUT_MAX);
         (usual_ms << self.false_alarms).min(most_ms).max(usual_ms)
     }
 }
@@ -177,7 +177,7 @@ impl Node {
 
     /// True if this node probes the primaries.
     fn probes(&self) -> bool {
-        self.config.arbiter || self.owns_as_told() && !self.delegates()
+        self.config.arbiter || self.owns_as_reported() && !self.delegates()
     }
 
     /// Probes the other voters, unless a lease request has just done so.
@@ -238,7 +238,7 @@ impl Node {
             // Start after our own id, so that the nodes do not all probe the same voters.
             let behind = voters.partition_point(|id| *id < self.id);
             voters.rotate_left(behind);
-            voters.sort_by_cached_key(|id| self.peers.get(id).map(|peer| peer.pulse.asked_at));
+            voters.sort_by_cached_key(|id| self.peers.get(id).map(|peer| peer.timing.asked_at));
             voters.truncate(voters.len().div_ceil(TURNS));
         } else if self.asks_in_turns() {
             voters.retain(|id| !self.is_being_asked(*id));
@@ -246,9 +246,9 @@ impl Node {
         let (now, awake_ms) = (self.now, self.awake.ms);
         for id in &voters {
             if let Some(peer) = self.peers.get_mut(id) {
-                peer.pulse.excuse(awake_ms, pace_ms);
-                peer.pulse.asked_at = now;
-                peer.pulse.owes = true;
+                peer.timing.excuse(awake_ms, pace_ms);
+                peer.timing.asked_at = now;
+                peer.timing.owes = true;
             }
         }
         voters
@@ -258,7 +258,7 @@ impl Node {
     fn is_being_asked(&self, id: NodeId) -> bool {
         let Some(peer) = self.peers.get(&id) else { return false };
         let link = peer.link.and_then(|link| self.links.get(&link));
-        let PeerTiming { asked_at, owes, .. } = peer.pulse;
+        let PeerTiming { asked_at, owes, .. } = peer.timing;
         let stands = link.is_some_and(|link| link.connected && link.created <= asked_at);
         owes && stands && self.now.since(asked_at) < self.lease_ms() / 2
     }
@@ -268,27 +268,27 @@ impl Node {
         let (now, awake_ms, pace_ms) = (self.now, self.awake.ms, self.pace_ms());
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.heard = now;
-        if light || peer.pulse.answered.is_some() {
-            peer.pulse.excuse(awake_ms, pace_ms);
+        if light || peer.timing.answered.is_some() {
+            peer.timing.excuse(awake_ms, pace_ms);
             // A gap long enough for a suspicion was an outage, and is not a usual gap.
             let usual = peer.well();
-            peer.pulse.answer(awake_ms, usual);
+            peer.timing.answer(awake_ms, usual);
         }
         if std::mem::take(&mut peer.pfail) {
             peer.cleared = Some(now);
             self.reroute = true;
-            self.suspicions.untold = true;
+            self.suspicions.unreported = true;
         }
         self.forgive(id);
     }
 
     /// How long this member has not replied, in our running time.
     pub(crate) fn silence_of(&self, id: NodeId) -> u64 {
-        self.peers.get(&id).map_or(0, |peer| peer.pulse.silence_ms(self.awake.ms))
+        self.peers.get(&id).map_or(0, |peer| peer.timing.silence_ms(self.awake.ms))
     }
 
     /// Suspects Holdfast voters that have been silent for too long, and notifies the voters.
-    pub(crate) fn suspect_without_pulse(&mut self) {
+    pub(crate) fn suspect_unresponsive(&mut self) {
         let (least_ms, now) = (self.config.silence_ms, self.now);
         let most_ms = self.config.node_timeout_ms;
         let asks = least_ms > 0 && self.probes() && !self.is_being_made();
@@ -297,11 +297,11 @@ impl Node {
         for (id, peer) in self.peers.iter_mut() {
             if !asks || peer.is_replica || !self.slots.has_slots(*id) {
                 // A peer that is not probed is not silent. Its timing restarts with the probes.
-                peer.pulse.answered = None;
+                peer.timing.answered = None;
                 continue;
             }
-            let silence_ms = peer.pulse.silence_ms(self.awake.ms);
-            if silence_ms <= peer.pulse.patience_ms(least_ms, most_ms) {
+            let silence_ms = peer.timing.silence_ms(self.awake.ms);
+            if silence_ms <= peer.timing.timeout_ms(least_ms, most_ms) {
                 continue;
             }
             if peer.well() {
@@ -329,37 +329,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patience_grows_with_what_is_usual_and_is_bounded() {
-        let mut pulse = PeerTiming::default();
-        assert_eq!(pulse.silence_ms(5000), 0, "who never answered is not silent");
-        (0..100).for_each(|beat| pulse.answer(beat * 100, true));
-        assert_eq!(pulse.patience_ms(600, 15_000), 600);
-        pulse.answer(10_200, true);
-        assert_eq!(pulse.patience_ms(600, 15_000), 900);
-        pulse.answer(13_000, false);
-        assert_eq!(pulse.patience_ms(600, 15_000), 899, "a loss is nothing usual");
-        pulse.answer(15_000, true);
-        assert_eq!(pulse.patience_ms(600, 15_000), 1800);
-        (0..2000).for_each(|beat| pulse.answer(15_100 + beat * 100, true));
-        assert!((840..860).contains(&pulse.patience_ms(600, 15_000)), "and is forgotten by and by");
+    fn timeout_grows_with_what_is_usual_and_is_bounded() {
+        let mut timing = PeerTiming::default();
+        assert_eq!(timing.silence_ms(5000), 0, "who never answered is not silent");
+        (0..100).for_each(|beat| timing.answer(beat * 100, true));
+        assert_eq!(timing.timeout_ms(600, 15_000), 600);
+        timing.answer(10_200, true);
+        assert_eq!(timing.timeout_ms(600, 15_000), 900);
+        timing.answer(13_000, false);
+        assert_eq!(timing.timeout_ms(600, 15_000), 899, "a loss is nothing usual");
+        timing.answer(15_000, true);
+        assert_eq!(timing.timeout_ms(600, 15_000), 1800);
+        (0..2000).for_each(|beat| timing.answer(15_100 + beat * 100, true));
+        assert!((840..860).contains(&timing.timeout_ms(600, 15_000)), "and is forgotten by and by");
     }
 
     #[test]
-    fn false_alarms_double_patience_up_to_the_node_timeout_and_are_forgotten() {
-        let mut pulse = PeerTiming::default();
+    fn false_alarms_double_timeout_up_to_the_node_timeout_and_are_forgotten() {
+        let mut timing = PeerTiming::default();
         let mut seen = Vec::new();
         for _ in 0..6 {
-            seen.push(pulse.patience_ms(600, 15_000));
-            pulse.was_late();
+            seen.push(timing.timeout_ms(600, 15_000));
+            timing.was_late();
         }
         assert_eq!(seen, [600, 1200, 2400, 4800, 9600, 15_000]);
         assert_eq!(
-            pulse.patience_ms(600, 500),
+            timing.timeout_ms(600, 500),
             600,
             "a shorter node timeout is no reason to hurry"
         );
-        (0..6 * u64::from(FORGET_ALARM_AFTER)).for_each(|beat| pulse.answer(beat * 100, true));
-        assert_eq!(pulse.patience_ms(600, 15_000), 600);
+        (0..6 * u64::from(FORGET_ALARM_AFTER)).for_each(|beat| timing.answer(beat * 100, true));
+        assert_eq!(timing.timeout_ms(600, 15_000), 600);
     }
 
     #[test]

@@ -62,9 +62,9 @@ impl Node {
     pub(crate) fn learn_forgotten(&mut self, sender: NodeId, forgotten: &[(NodeId, u64)]) {
         for (id, seconds) in forgotten {
             let ms = seconds.saturating_mul(1000).min(FORGET_MS_MAX);
-            let told_at = Millis(self.now.0.saturating_sub(FORGET_MS.saturating_sub(ms)));
+            let reported_at = Millis(self.now.0.saturating_sub(FORGET_MS.saturating_sub(ms)));
             // A MEET after the FORGET takes precedence.
-            let is_older = |joined: Millis| joined <= told_at;
+            let is_older = |joined: Millis| joined <= reported_at;
             if ms == 0
                 || self.primary == Some(*id)
                 || !self.peers.get(id).is_some_and(|peer| is_older(peer.joined))
@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// The forgotten nodes, each with its remaining seconds.
-    pub(crate) fn forgotten_told(&self) -> Vec<(NodeId, u64)> {
+    pub(crate) fn forgotten_reported(&self) -> Vec<(NodeId, u64)> {
         let left_s = |until: &Millis| until.since(self.now) / 1000;
         let all = self.forgotten.iter().map(|(id, until)| (*id, left_s(until)));
         all.filter(|(_, seconds)| *seconds > 0).collect()

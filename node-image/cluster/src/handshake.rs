@@ -67,7 +67,7 @@ impl Node {
         let address = match self.links.get(&link).map(|link| link.far) {
             Some(LinkPeer::Handshake(address)) => address,
             Some(LinkPeer::Member(id)) if id != sender => {
-                self.stranger_answers(id);
+                self.unknown_peer_answers(id);
                 return;
             }
             _ => return,

@@ -122,7 +122,7 @@ impl Node {
             hostname: name(&self.config.hostname, named),
             human_name: name(&self.config.human_name, modern),
             shard: (modern && !ours).then_some(self.shard),
-            forgotten: if modern { self.forgotten_told() } else { Vec::new() },
+            forgotten: if modern { self.forgotten_reported() } else { Vec::new() },
             holdfast: ours.then(|| self.own_introduction()),
             external: name(&self.config.external, ours),
             voters: ours.then(|| self.electorate.announcement()),
@@ -303,11 +303,11 @@ impl Node {
         // All names are sent along with the Holdfast extension, so a missing one was removed.
         // Without it, the sender may have omitted them because it does not know our kind yet.
         let nameless = extensions.holdfast.map(|_| String::new());
-        let mut take = |field: &mut String, told: &Option<String>| {
-            if let Some(told) = told.as_ref().or(nameless.as_ref())
-                && field != told
+        let mut take = |field: &mut String, reported: &Option<String>| {
+            if let Some(reported) = reported.as_ref().or(nameless.as_ref())
+                && field != reported
             {
-                field.clone_from(told);
+                field.clone_from(reported);
                 news = true;
             }
         };

@@ -151,7 +151,7 @@ impl Node {
             && self.in_sync.is_loaded
             && self.facts.commit.has_file
             && !self.lame
-            && self.told.is_none()
+            && self.reported.is_none()
             && self.may_take_epoch().is_ok()
             && self.leases.shown.allows(self.now)
             && is_used()
@@ -203,9 +203,10 @@ impl Node {
 
     /// Safety does not depend on this. It keeps a replaced primary from disturbing its successor.
     fn may_take_record(&self, record: &Record) -> bool {
-        let has_lease = self.owns_as_told() && self.leases.shown.allows(self.now);
+        let has_lease = self.owns_as_reported() && self.leases.shown.allows(self.now);
         let holder = self.peers.get(&record.primary).filter(|peer| !peer.failed());
-        let is_vacant = holder.map_or(!self.owns_as_told(), |peer| peer.primary == Some(self.id));
+        let is_vacant =
+            holder.map_or(!self.owns_as_reported(), |peer| peer.primary == Some(self.id));
         record.primary == self.id
             || self.now.since(self.in_sync.changed_at) >= SUCCESSOR_MS
                 && self.manual.ends.is_none()
@@ -278,9 +279,9 @@ impl Node {
         {
             return;
         }
-        let term = self.reigns.present;
+        let term = self.terms.present;
         // The routing with the recorded slots must come first.
-        let is_routed = self.told.is_none() || old.is_confirmed && old.term == term;
+        let is_routed = self.reported.is_none() || old.is_confirmed && old.term == term;
         let confirmed = record.filter(|_| self.in_sync.is_confirmed && is_routed);
         let follows_record = record.is_some_and(|record| self.primary == Some(record.primary))
             || self.config.is(Mutant::AcknowledgesAnyPrimary);

@@ -69,7 +69,7 @@ impl Node {
         if let (LinkPeer::Member(id), true) = (far, is_heartbeat(&packet.body))
             && id != packet.header.sender
         {
-            self.stranger_answers(id);
+            self.unknown_peer_answers(id);
             return;
         }
         let sender = self.peers.contains_key(&packet.header.sender);
@@ -91,14 +91,14 @@ impl Node {
             Body::Meet(heartbeat) => self.heartbeat(link, &header, &heartbeat, HeartbeatKind::Meet),
             // The remaining types are accepted only from members.
             _ if !known => {}
-            Body::Fail(node) => self.told_failed(&header, node),
+            Body::Fail(node) => self.reported_failed(&header, node),
             Body::Publish { channel, message, sharded } => {
                 self.out.published.push(Published { channel, message, sharded });
             }
             Body::VoteRequest => self.vote_requested(link, &header),
             Body::Vote => self.vote_received(&header),
             Body::Update { node, config_epoch, slots } => {
-                self.told_update(node, config_epoch, &slots);
+                self.reported_update(node, config_epoch, &slots);
             }
             Body::ManualFailoverStart => self.manual_failover_asked(header.sender),
         }
@@ -122,7 +122,7 @@ impl Node {
         // A node that has opened a link to us knows us; see `pubsub.rs`.
         peer.takes_light = header.flags & flags::LIGHT != 0 && (is_its_link || peer.takes_light);
         peer.no_failover = header.flags & flags::NO_FAILOVER != 0;
-        peer.told_epoch = peer.told_epoch.max(header.current_epoch);
+        peer.reported_epoch = peer.reported_epoch.max(header.current_epoch);
         let is_arbiter = header.ours && header.flags & flags::ARBITER != 0;
         if std::mem::replace(&mut peer.is_arbiter, is_arbiter) != is_arbiter {
             (self.save, self.reroute) = (true, true);
@@ -198,7 +198,7 @@ impl Node {
 
     /// A different node answered at a member's address. Clears that address. The other node
     /// inherits none of the member's state.
-    pub(crate) fn stranger_answers(&mut self, id: NodeId) {
+    pub(crate) fn unknown_peer_answers(&mut self, id: NodeId) {
         self.log(
             LogLevel::Notice,
             format!("The address of node {id} now belongs to a different node."),
@@ -270,7 +270,7 @@ impl Node {
         header.replica_of.is_some()
             && self.slots.has_slots(header.sender)
             && self.peers.get(&header.sender).is_some_and(|peer| {
-                header.current_epoch < peer.told_epoch
+                header.current_epoch < peer.reported_epoch
                     || (header.config_epoch < peer.config_epoch
                         && self.now.since(peer.epoch_since) < OVERTAKEN_MS)
             })
@@ -292,7 +292,7 @@ impl Node {
                 self.slots.clear(id);
                 // The header carries its successor's claim, which may itself arrive later. Until
                 // then the slots would have no owner, and the cluster would be down.
-                self.told_update(primary, header.config_epoch, &header.slots);
+                self.reported_update(primary, header.config_epoch, &header.slots);
             }
             if primary == self.id {
                 self.migrate_to = true;

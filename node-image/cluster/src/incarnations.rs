@@ -46,9 +46,9 @@ impl Node {
     pub(crate) fn is_believed(&mut self, link: LinkId, packet: &Packet) -> bool {
         let sender = packet.header.sender;
         let Some(entry) = self.links.get_mut(&link) else { return false };
-        let told = introduction(&packet.body).map(|told| told.boot);
-        let is_news = told.is_some() && entry.boot != told;
-        entry.boot = told.or(entry.boot);
+        let reported = introduction(&packet.body).map(|reported| reported.boot);
+        let is_news = reported.is_some() && entry.boot != reported;
+        entry.boot = reported.or(entry.boot);
         if packet.header.ours && entry.boot.is_none() {
             return false;
         }
@@ -77,12 +77,12 @@ impl Node {
         if first == Some(boot) || self.config.is(Mutant::HearsEveryLife) {
             return true;
         }
-        self.has_unheard_lives = true;
+        self.has_unheard_incarnations = true;
         if let Some(first) = first {
             if self.lives(id, first) {
                 return false;
             }
-            self.end_life(id, first);
+            self.end_incarnation(id, first);
         }
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.boot = Some(boot);
@@ -107,8 +107,8 @@ impl Node {
 
     /// Closes the links of ignored incarnations once the earlier incarnation has ended. They then
     /// reconnect and introduce themselves in full.
-    pub(crate) fn hear_next_lives(&mut self) {
-        if !self.has_unheard_lives {
+    pub(crate) fn hear_next_incarnations(&mut self) {
+        if !self.has_unheard_incarnations {
             return;
         }
         let waits = |(link, entry): (&LinkId, &Link)| {
@@ -117,7 +117,7 @@ impl Node {
             (first != boot).then_some((*link, id, first))
         };
         let waiting: Vec<_> = self.links.iter().filter_map(waits).collect();
-        self.has_unheard_lives = !waiting.is_empty();
+        self.has_unheard_incarnations = !waiting.is_empty();
         for (link, id, first) in waiting {
             if !self.lives(id, first) {
                 self.close(link);
@@ -126,7 +126,7 @@ impl Node {
     }
 
     /// Retires an incarnation, because another process now represents the node.
-    fn end_life(&mut self, id: NodeId, boot: BootId) {
+    fn end_incarnation(&mut self, id: NodeId, boot: BootId) {
         self.lease_passes(id, id);
         // A vote is repeated for the same request, but not for another incarnation.
         self.last_vote = self.last_vote.filter(|vote| vote.candidate != id);

@@ -150,10 +150,10 @@ impl Node {
 
     /// True if this node is a primary with slots according to what it has announced. A claim that
     /// is not yet durable affects neither its vote nor its lease.
-    pub(crate) fn owns_as_told(&self) -> bool {
-        match &self.told {
+    pub(crate) fn owns_as_reported(&self) -> bool {
+        match &self.reported {
             None => self.is_primary() && self.slots.has_slots(self.id),
-            Some(told) => told.primary.is_none() && !told.slots.is_empty(),
+            Some(reported) => reported.primary.is_none() && !reported.slots.is_empty(),
         }
     }
 
@@ -170,13 +170,13 @@ impl Node {
     pub(crate) fn step_lease(&mut self) {
         let now = self.now;
         self.count_voters();
-        let owns = self.owns_as_told();
+        let owns = self.owns_as_reported();
         let votes = self.config.arbiter || owns && !self.leases.entering;
         self.leases.voter_since = votes.then(|| self.leases.voter_since.unwrap_or(now));
         self.leases.given.retain(|_, until| *until > now);
         let claims = self.is_primary() && self.slots.has_slots(self.id);
         if !claims || !(self.voters().has_arbiters() || self.primaries_grant()) {
-            if self.told.is_none() {
+            if self.reported.is_none() {
                 self.leases.entering = false;
             }
             self.forget_answers();
@@ -276,14 +276,15 @@ impl Node {
         let spare = needed / SPARE_PART;
         let lasts_until = self.holds_until(&self.leases.grants, needed + spare);
         let voters = self.whom_to_ask(lasts_until > self.now.plus(round_ms));
-        self.tell_voters(Step::Ask, &voters);
+        self.notify_voters(Step::Ask, &voters);
     }
 
-    fn tell_voters(&mut self, step: Step, voters: &[NodeId]) {
+    fn notify_voters(&mut self, step: Step, voters: &[NodeId]) {
         let knows = |id: &&NodeId| self.peers.get(id).is_some_and(|peer| peer.leases == Some(true));
         let voters = voters.iter().filter(knows);
         let links: Vec<_> = voters.filter_map(|id| self.link_of(*id)).collect();
-        let epoch = self.told.as_ref().map_or(self.config_epoch, |told| told.config_epoch);
+        let epoch =
+            self.reported.as_ref().map_or(self.config_epoch, |reported| reported.config_epoch);
         let asked = self.lease_packet_of(step, self.now.0, epoch, self.lease_ms());
         for link in links {
             self.send_lease(link, &asked);
@@ -415,7 +416,7 @@ impl Node {
     pub(crate) fn release_lease(&mut self) {
         if let Lease::Until(until) = self.leases.usable {
             self.leases.parting = until.min(self.manual.ends.unwrap_or(until));
-            self.tell_voters(Step::Release, &self.other_voters());
+            self.notify_voters(Step::Release, &self.other_voters());
             self.forget_grants();
         }
     }

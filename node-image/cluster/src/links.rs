@@ -241,8 +241,8 @@ impl Node {
 
     /// The header of our packets. See `durability_gate.rs` for claims that are not yet durable.
     pub(crate) fn header(&self) -> Header {
-        let told = self.told.as_ref();
-        let primary = told.map_or(self.primary, |told| told.primary);
+        let reported = self.reported.as_ref();
+        let primary = reported.map_or(self.primary, |reported| reported.primary);
         let mut bits = flags::MYSELF | flags::LIGHT;
         bits |= if primary.is_some() { flags::REPLICA } else { flags::PRIMARY };
         bits |= if self.config.replica_no_failover { flags::NO_FAILOVER } else { 0 };
@@ -253,9 +253,10 @@ impl Node {
         Header {
             sender: self.id,
             current_epoch: self.current_epoch,
-            config_epoch: told.map_or_else(|| self.own_config_epoch(), |told| told.config_epoch),
+            config_epoch: reported
+                .map_or_else(|| self.own_config_epoch(), |reported| reported.config_epoch),
             offset: paused.unwrap_or_else(|| self.own_offset()),
-            slots: told.map_or_else(|| self.own_slots(), |told| told.slots.clone()),
+            slots: reported.map_or_else(|| self.own_slots(), |reported| reported.slots.clone()),
             replica_of: primary,
             ip: self.config.announce_ip,
             port,

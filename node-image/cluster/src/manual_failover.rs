@@ -218,7 +218,7 @@ impl Node {
 
     pub(crate) fn step_leaving(&mut self) {
         let Some(leaving) = &self.leaving else { return };
-        if self.told.is_some() {
+        if self.reported.is_some() {
             return;
         }
         if !self.is_primary() || !self.slots.has_slots(self.id) {
@@ -226,11 +226,11 @@ impl Node {
             return;
         }
         let waiting = leaving.asked.is_some_and(|(_, at)| self.now.since(at) < ASK_AGAIN_MS);
-        let hopeless = self.possible_heirs().next().is_none();
+        let hopeless = self.possible_successors().next().is_none();
         if self.now >= leaving.deadline || hopeless || self.lame {
             self.finish_leaving(SwitchoverResult::Failed);
         } else if !waiting && self.manual.ends.is_none() && !self.must_keep_epoch() {
-            self.ask_heir();
+            self.ask_successor();
         }
     }
 
@@ -245,7 +245,7 @@ impl Node {
     }
 
     /// Our healthy replicas that support the switchover request and may fail over.
-    fn possible_heirs(&self) -> impl Iterator<Item = NodeId> + '_ {
+    fn possible_successors(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.peers
             .iter()
             .filter(|(_, peer)| {
@@ -257,23 +257,23 @@ impl Node {
             .map(|(id, _)| *id)
     }
 
-    fn ask_heir(&mut self) {
+    fn ask_successor(&mut self) {
         let before = self.leaving.as_ref().and_then(|leaving| leaving.asked);
-        let heir = self
+        let successor = self
             .facts
             .synced_replicas
             .iter()
-            .filter(|(id, _)| self.possible_heirs().any(|heir| heir == *id))
+            .filter(|(id, _)| self.possible_successors().any(|successor| successor == *id))
             .filter(|(id, _)| self.link_of(*id).is_some() && !self.is_outside_set(*id))
             // A replica that ignored the previous request goes last.
             .max_by_key(|(id, offset)| (Some(*id) != before.map(|(id, _)| id), *offset))
             .map(|(id, _)| *id);
-        let Some(heir) = heir else { return };
+        let Some(successor) = successor else { return };
         let now = self.now;
         if let Some(leaving) = &mut self.leaving {
-            leaving.asked = Some((heir, now));
+            leaving.asked = Some((successor, now));
         }
-        self.log(LogLevel::Notice, format!("Switchover: asking replica {heir} to take over."));
-        self.ping_to_take_over(heir);
+        self.log(LogLevel::Notice, format!("Switchover: asking replica {successor} to take over."));
+        self.ping_to_take_over(successor);
     }
 }

@@ -70,7 +70,7 @@ pub struct Node {
     /// When such news was last broadcast.
     pub(crate) announced: Millis,
     /// Some link may lead to an ignored incarnation of a node; see `incarnations.rs`.
-    pub(crate) has_unheard_lives: bool,
+    pub(crate) has_unheard_incarnations: bool,
     pub(crate) suspicions: Suspicions,
     /// Ids that must not come back by gossip, and until when.
     pub(crate) forgotten: BTreeMap<NodeId, Millis>,
@@ -90,7 +90,7 @@ pub struct Node {
     pub(crate) migrate_to: bool,
 
     pub(crate) facts: ReplicationFacts,
-    pub(crate) reigns: Terms,
+    pub(crate) terms: Terms,
     pub(crate) lame: bool,
     /// nodes.conf listed slots of ours at startup, so clients may hold an older view.
     pub(crate) had_slots_at_start: bool,
@@ -111,7 +111,7 @@ pub struct Node {
     pub(crate) ticket: Ticket,
     pub(crate) durable: Ticket,
     pub(crate) disk_failed: Option<Millis>,
-    pub(crate) told: Option<Announced>,
+    pub(crate) reported: Option<Announced>,
     routing: Arc<SlotMap>,
     role: Option<RoleChange>,
     /// No timer is due before this time, so lease packets can skip the follow-up work.
@@ -155,7 +155,7 @@ impl Node {
             links_opened: 0,
             has_news: false,
             announced: Millis(1),
-            has_unheard_lives: false,
+            has_unheard_incarnations: false,
             suspicions: Suspicions::default(),
             forgotten: BTreeMap::new(),
             slots: saved.slots,
@@ -171,7 +171,7 @@ impl Node {
             last_vote: None,
             migrate_to: false,
             facts: ReplicationFacts::default(),
-            reigns: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
+            terms: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
             lame: false,
             health: Health::default(),
             leases: Leases::of(saved.entering, saved.predecessor),
@@ -188,7 +188,7 @@ impl Node {
             ticket: Ticket(saved.edition),
             durable: Ticket(saved.edition),
             disk_failed: None,
-            told: None,
+            reported: None,
             routing: Arc::new(SlotMap::empty(saved.id)),
             role: None,
             due: Millis::default(),
@@ -295,7 +295,7 @@ impl Node {
             Event::Persisted { ticket } => self.persisted(ticket),
             Event::PersistFailed { ticket } => self.persist_failed(ticket),
             Event::Booted { has_data_mark, keys } => self.booted(has_data_mark, keys),
-            Event::Replication(facts) => self.replication_told(facts),
+            Event::Replication(facts) => self.replication_reported(facts),
             Event::WritesPaused { offset } => self.writes_paused(offset),
             Event::Dead { token, node, boot_id, config_epoch } => {
                 self.reported_dead(token, node, boot_id, config_epoch);
@@ -310,7 +310,7 @@ impl Node {
     }
 
     fn cron(&mut self) {
-        self.hear_next_lives();
+        self.hear_next_incarnations();
         self.connect_members();
         self.expire_handshakes();
         self.expire_questions();
@@ -318,7 +318,7 @@ impl Node {
         self.send_periodic_pings();
         self.ask_witnesses();
         self.suspect_the_silent();
-        self.suspect_without_pulse();
+        self.suspect_unresponsive();
         self.migrate_replica();
         self.forgotten.retain(|_, until| *until > self.now);
         if self.disk_failed.is_some_and(|since| self.now.since(since) >= 1000) {
@@ -344,7 +344,7 @@ impl Node {
         self.step_voters();
         self.step_lease();
         self.step_beats();
-        self.tell_suspicions();
+        self.report_suspicions();
         self.judge_health();
     }
 
@@ -353,7 +353,7 @@ impl Node {
             self.save = false;
             self.persist();
         }
-        if self.told.is_none() {
+        if self.reported.is_none() {
             self.publish_role();
             if std::mem::take(&mut self.reroute) {
                 self.publish_routing();
@@ -364,7 +364,7 @@ impl Node {
     }
 
     fn publish_role(&mut self) {
-        let reign = self.reigns.present;
+        let reign = self.terms.present;
         let role = match self.primary {
             None => RoleChange::Primary { reign },
             Some(id) => {
@@ -450,7 +450,7 @@ impl Node {
 
     fn booted(&mut self, has_data_mark: bool, keys: u64) {
         self.on_data_loaded(has_data_mark || self.facts.commit.is_damaged);
-        if keys == 0 && std::mem::take(&mut self.reigns.has_orphaned_data) {
+        if keys == 0 && std::mem::take(&mut self.terms.has_orphaned_data) {
             self.save = true;
         }
         let owns = self.is_primary() && self.slots.has_slots(self.id);

@@ -121,8 +121,8 @@ pub(crate) fn print(node: &Node) -> String {
     if let Some(id) = node.leases.predecessor.filter(|_| node.leases.entering) {
         text += &format!(" predecessor {id}");
     }
-    text += if node.reigns.has_foreign_data { " foreignData 1" } else { "" };
-    text += if node.reigns.has_orphaned_data { " orphanedData 1" } else { "" };
+    text += if node.terms.has_foreign_data { " foreignData 1" } else { "" };
+    text += if node.terms.has_orphaned_data { " orphanedData 1" } else { "" };
     text += &node.transit.words();
     if *node.voters() != Voters::default() && !node.config.is(Mutant::ForgetsItsVoters) {
         text += &format!(" voters {}", node.voters());

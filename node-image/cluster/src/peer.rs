@@ -45,7 +45,7 @@ pub(crate) struct Peer {
     pub(crate) owner_by: Ticket,
     pub(crate) config_epoch: u64,
     /// The highest current epoch that it has announced.
-    pub(crate) told_epoch: u64,
+    pub(crate) reported_epoch: u64,
     /// When the configuration epoch was last raised.
     pub(crate) epoch_since: Millis,
     pub(crate) offset: u64,
@@ -94,7 +94,7 @@ pub(crate) struct Peer {
     /// The replica of it that we voted for last, and when.
     pub(crate) voted: Option<(NodeId, Millis)>,
     pub(crate) orphan_since: Option<Millis>,
-    pub(crate) pulse: PeerTiming,
+    pub(crate) timing: PeerTiming,
     /// When our last suspicion of it ended.
     pub(crate) cleared: Option<Millis>,
 }

@@ -147,36 +147,36 @@ impl Node {
     /// Declares that the data on disk belongs to a node whose nodes.conf is lost. This node may
     /// then become a replica although it has keys. Call it before the first event.
     pub fn note_orphaned_data(&mut self) {
-        self.reigns.has_orphaned_data = true;
+        self.terms.has_orphaned_data = true;
     }
 
     pub(crate) fn step_orphaned_data(&mut self) {
-        if self.reigns.has_orphaned_data && (!self.is_primary() || self.slots.has_slots(self.id)) {
-            (self.reigns.has_orphaned_data, self.save) = (false, true);
+        if self.terms.has_orphaned_data && (!self.is_primary() || self.slots.has_slots(self.id)) {
+            (self.terms.has_orphaned_data, self.save) = (false, true);
         }
     }
 
     /// Starts a term as primary. This node's data is now the shard's data.
-    pub(crate) fn begin_own_reign(&mut self) {
-        self.reigns.led = self.copy_is_from();
-        self.reigns.present += 1;
-        self.reigns.has_foreign_data = false;
-        self.reigns.shared_max = u64::MAX;
+    pub(crate) fn begin_own_term(&mut self) {
+        self.terms.led = self.copy_is_from();
+        self.terms.present += 1;
+        self.terms.has_foreign_data = false;
+        self.terms.shared_max = u64::MAX;
     }
 
     /// Starts a term as a replica of `primary`. `replaced` means that it took exactly the slots of
     /// this shard's previous primary.
-    pub(crate) fn begin_reign_of(&mut self, primary: NodeId, replaced: bool) {
+    pub(crate) fn begin_term_of(&mut self, primary: NodeId, replaced: bool) {
         let offset = self.peers.get(&primary).map_or(0, |peer| peer.offset);
         if self.is_in_our_shard(primary, replaced) {
-            self.reigns.succeeded(offset);
+            self.terms.succeeded(offset);
         } else {
-            let has_data = self.reigns.has_foreign_data
-                || self.reigns.has_orphaned_data
+            let has_data = self.terms.has_foreign_data
+                || self.terms.has_orphaned_data
                 || self.facts.copy.is_some()
                 || self.facts.offset > 0;
-            self.reigns.moved();
-            self.reigns.has_foreign_data = has_data;
+            self.terms.moved();
+            self.terms.has_foreign_data = has_data;
         }
     }
 
@@ -192,29 +192,29 @@ impl Node {
     }
 
     /// Handles new replication facts.
-    pub(crate) fn replication_told(&mut self, facts: ReplicationFacts) {
+    pub(crate) fn replication_reported(&mut self, facts: ReplicationFacts) {
         let was_loading = self.own_offset() == 0;
         self.facts = facts;
         // CLUSTER SHARDS on other nodes shows a replica with offset 0 as loading.
         self.has_news |=
             self.delegates() && !self.is_primary() && was_loading != (self.own_offset() == 0);
-        if self.copy().is_some() && std::mem::take(&mut self.reigns.has_foreign_data) {
+        if self.copy().is_some() && std::mem::take(&mut self.terms.has_foreign_data) {
             self.changed();
         }
         if self.goes_on_with_primary() {
-            self.reigns.shared_max = u64::MAX;
+            self.terms.shared_max = u64::MAX;
         }
     }
 
     /// The copy of its shard's data that this replica has, however old it is.
     pub(crate) fn copy(&self) -> Option<DataCopy> {
         let takes_all = self.config.is(Mutant::TakesOldDataAlong);
-        self.facts.copy.filter(|copy| copy.reign >= self.reigns.first_here || takes_all)
+        self.facts.copy.filter(|copy| copy.reign >= self.terms.first_here || takes_all)
     }
 
     /// True if the data is part of the current primary's history.
     fn goes_on_with_primary(&self) -> bool {
-        self.copy().is_some_and(|copy| copy.reign == self.reigns.present)
+        self.copy().is_some_and(|copy| copy.reign == self.terms.present)
     }
 
     /// True if this replica is applying its primary's live stream.
@@ -224,7 +224,7 @@ impl Node {
 
     /// When the copy was last known to be current, if that is known.
     pub(crate) fn copy_is_from(&self) -> Option<Millis> {
-        self.copy()?.heard.or(self.reigns.led)
+        self.copy()?.heard.or(self.terms.led)
     }
 
     /// The replication offset that this node announces. Replicas rank each other by it, so on a
@@ -234,13 +234,13 @@ impl Node {
         if self.is_primary() || self.goes_on_with_primary() {
             return self.facts.offset;
         }
-        self.copy().map_or(0, |_| self.facts.offset.min(self.reigns.shared_max))
+        self.copy().map_or(0, |_| self.facts.offset.min(self.terms.shared_max))
     }
 
     /// Records that this primary's data is current, if its write lease is still valid.
     pub(crate) fn note_leave(&mut self, until: Millis) {
         if until > self.now {
-            self.reigns.led = Some(self.now);
+            self.terms.led = Some(self.now);
         }
     }
 }
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_of_the_reign_in_which_it_was_last_up_to_date() {
+    fn a_copy_is_of_the_term_in_which_it_was_last_up_to_date() {
         let mut held = SyncRecord::default();
         held.take_role(&replica(0), false);
         assert_eq!(held.copy(), None);

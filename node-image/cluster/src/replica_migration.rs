@@ -26,7 +26,7 @@ impl Node {
     }
 
     /// The successor of a primary that had replicas may be given one, too.
-    pub(crate) fn inherit_wish_for_replicas(&mut self, predecessor: NodeId, successor: NodeId) {
+    pub(crate) fn inherit_need_for_replicas(&mut self, predecessor: NodeId, successor: NodeId) {
         let had_replicas = self.had_replicas(predecessor);
         if let Some(peer) = self.peers.get_mut(&successor) {
             peer.migrate_to |= had_replicas;

@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lame_primary_and_a_cluster_that_is_down_serve_nothing() {
+    fn a_dataless_primary_and_a_cluster_that_is_down_serve_nothing() {
         let mut map = map();
         map.lame = true;
         assert_eq!(map.route(Slot(5), ONE_KEY, || Presence::All), Route::Down(Down::Lame));

@@ -384,7 +384,7 @@ impl Node {
             has_copy: self
                 .primary
                 .map(|_| self.copy().is_some())
-                .or(self.reigns.has_orphaned_data.then_some(true)),
+                .or(self.terms.has_orphaned_data.then_some(true)),
             copy_is_of_this_life: self.copy().map(|_| self.copy_is_from().is_some()),
             offset: self.own_offset(),
             lag_bytes: lag,

@@ -33,7 +33,7 @@ impl Node {
         if let Some(reason) = self.reason_to_deny(header) {
             self.log(LogLevel::Warning, format!("Failover auth denied to {candidate}: {reason}."));
             // A replica that missed its primary's last claim has no other way to learn of it.
-            self.tell_newer_claims(link, header);
+            self.report_newer_claims(link, header);
             return;
         }
         self.last_vote_epoch = header.current_epoch;

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_loads_tells_how_far_it_has_come() {
+    fn a_node_that_loads_reports_how_far_it_has_come() {
         let node = Health { boot: BootState::Loading, loaded_percent: 42, ..serving() };
         assert!(node.started().unwrap_err().ends_with("42 %"));
     }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lame_or_leaving_or_unsynced_node_is_not_ready_but_has_started() {
+    fn a_dataless_or_leaving_or_unsynced_node_is_not_ready_but_has_started() {
         for boot in [BootState::Lame, BootState::Leaving] {
             let node = Health { boot, ..serving() };
             assert_eq!(node.started(), Ok(()));

@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_cluster_tells_nothing_about_one() {
+    fn a_node_without_a_cluster_reports_nothing_about_one() {
         assert!(!render(Facts::default()).unwrap().contains("redis_cluster_"));
     }
 }

@@ -485,7 +485,7 @@ mod tests {
 
     /// CONFIG SET repl-backlog-size with the largest number must not abort the process.
     #[test]
-    fn a_wish_for_more_room_than_there_is_ends_nothing() {
+    fn a_request_for_more_room_than_there_is_ends_nothing() {
         let mut log = EffectLog::new(1024);
         log.set_backlog_bytes_max(i64::MAX as usize);
         let mut unit = Unit::default();

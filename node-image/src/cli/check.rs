@@ -44,15 +44,15 @@ struct Options {
 
 impl Options {
     fn parse(options: &[&String]) -> Option<Self> {
-        let mut wish = Self::default();
+        let mut requested = Self::default();
         for option in options {
             match option.strip_prefix("--before=") {
-                Some(offset) => wish.before = Some(offset.parse().ok()?),
-                None if *option == "--fix" => wish.fixes = true,
+                Some(offset) => requested.before = Some(offset.parse().ok()?),
+                None if *option == "--fix" => requested.fixes = true,
                 None => return None,
             }
         }
-        (wish.fixes || wish.before.is_none()).then_some(wish)
+        (requested.fixes || requested.before.is_none()).then_some(requested)
     }
 }
 
@@ -77,7 +77,7 @@ pub fn run(args: &[String]) -> Option<ExitCode> {
     let (options, files): (Vec<&String>, Vec<&String>) =
         rest.iter().partition(|word| word.starts_with("--"));
     let result = match (Options::parse(&options), &files[..]) {
-        (Some(wish), [file]) => check(Path::new(file), wish),
+        (Some(requested), [file]) => check(Path::new(file), requested),
         _ => Err(CheckError::Usage),
     };
     let (text, code) = match result {
@@ -110,11 +110,11 @@ fn cut(path: &Path, offset: u64) -> Result<(), CheckError> {
     file.set_len(offset).and_then(|()| file.sync_all()).map_err(at(path))
 }
 
-fn check_aof(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
+fn check_aof(path: &Path, requested: Options) -> Result<(String, bool), CheckError> {
     let mut files = vec![path.to_owned()];
     let mut backup = None;
     let is_manifest = path.extension().is_some_and(|extension| extension == "manifest");
-    if let Some(offset) = wish.before {
+    if let Some(offset) = requested.before {
         let length = path.metadata().map_err(at(path))?.len();
         if is_manifest || offset >= length {
             return Err(CheckError::Usage);
@@ -157,7 +157,7 @@ fn check_aof(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
         file.display(),
         length - offset
     );
-    if !wish.fixes {
+    if !requested.fixes {
         text.push_str(
             "\nRun with --fix to discard them and keep a backup. A replica may still have that \
              data.",
@@ -211,8 +211,8 @@ fn salvage(path: &Path, writer: &mut Writer, sink: &mut dyn Write) -> io::Result
     }
 }
 
-fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
-    if wish.before.is_some() {
+fn check_rdb(path: &Path, requested: Options) -> Result<(String, bool), CheckError> {
+    if requested.before.is_some() {
         return Err(CheckError::Usage);
     }
     let options = WriterOptions::default();
@@ -223,7 +223,7 @@ fn check_rdb(path: &Path, wish: Options) -> Result<(String, bool), CheckError> {
     }
     let mut text =
         format!("{}: {problem}. {keys} keys before that point are readable.", path.display());
-    if !wish.fixes {
+    if !requested.fixes {
         text.push_str("\nRun with --fix to rewrite the file with those keys and keep a backup.");
         return Ok((text, false));
     }

@@ -31,7 +31,7 @@ const CONFIG_FILE: &str = "/etc/holdfast/holdfast.conf";
 const PASSWORD_FILE_VARIABLE: &str = "HOLDFAST_PASSWORD_FILE";
 
 /// The connect timeout. Replies have no timeout.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum reply size. This program runs in the node's container, and shares its memory limit.
 const REPLY_BYTES_MAX: usize = 8 << 20;
@@ -318,7 +318,7 @@ impl Nodes {
         let mut addresses = (host, port).to_socket_addrs().map_err(failed)?;
         let address: SocketAddr =
             addresses.next().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
-        let socket = TcpStream::connect_timeout(&address, PATIENCE).map_err(failed)?;
+        let socket = TcpStream::connect_timeout(&address, TIMEOUT).map_err(failed)?;
         socket.set_nodelay(true).map_err(failed)?;
         let tls = if at == self.own { &self.tls_here } else { &self.tls_elsewhere };
         let transport: Box<dyn Transport> = match tls {

@@ -202,8 +202,9 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     })?;
     let bus_parts = cluster_bus::open(&config)?;
     let to_bus = bus_parts.outbox();
-    let to_keeper = disk::start_all(&shared, (to_disk.clone(), disk_mailbox), &to_core, &to_bus)
-        .map_err(system("start the disk threads"))?;
+    let to_nodes_conf =
+        disk::start_all(&shared, (to_disk.clone(), disk_mailbox), &to_core, &to_bus)
+            .map_err(system("start the disk threads"))?;
     watch_signals(to_core.clone(), Arc::clone(&shared))?;
     let parts = Parts {
         shared: Arc::clone(&shared),
@@ -219,7 +220,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     persistence::boot::begin(&mut core);
     overrides::load_at_start(&mut core);
     mounted::watch(&shared, to_core.clone(), args, core.commands).map_err(system("watch files"))?;
-    cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_keeper)?;
+    cluster_bus::start(bus_parts, &shared, to_core, to_disk, to_nodes_conf)?;
     admin::start_for(&shared).map_err(system("start the admin port"))?;
     let mut event_loop = EventLoop::new(poll, core_mailbox);
     for (listeners, secured) in ports {
@@ -248,12 +249,12 @@ fn start_io_threads(core: &mut Core) -> std::io::Result<()> {
 /// Serves until the node shuts down. Returns the exit code.
 fn serve(core: &mut Core, event_loop: &mut EventLoop) -> u8 {
     tracing::info!("Ready to accept connections");
-    tell_supervisor(core.config.text(Name::Supervised));
+    notify_supervisor(core.config.text(Name::Supervised));
     event_loop.run(core)
 }
 
 /// `supervised`: systemd waits for this notification before it starts dependent units.
-fn tell_supervisor(supervised: &str) {
+fn notify_supervisor(supervised: &str) {
     let is_there = std::env::var_os("NOTIFY_SOCKET").is_some();
     match supervised {
         "systemd" | "auto" if is_there => {

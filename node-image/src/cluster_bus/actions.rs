@@ -20,13 +20,13 @@ impl Bus {
             self.shared.leave.end(Millis(self.now_ms));
         }
         if let Some(persist) = ready.persist
-            && let Some(now) = self.record.wish(persist)
+            && let Some(now) = self.record.submit(persist)
         {
             self.write_down(now);
         }
         self.carry_links(ready.connect, ready.close, ready.send);
-        for wish in ready.resolve {
-            self.resolver.ask(self.now_ms, wish.node, &wish.hostname);
+        for requested in ready.resolve {
+            self.resolver.ask(self.now_ms, requested.node, &requested.hostname);
         }
         self.wake_at = self.wake_at.min(ready.wake_at);
         // Require the lease before there is anything to write, and keep requiring it until the
@@ -37,7 +37,7 @@ impl Bus {
         };
         self.show_lease(needed);
         if let Some(rules) = ready.commit_rules.take_if(|rules| !rules.is_confirmed()) {
-            self.tell_core(FromBus::CommitRules(rules));
+            self.notify_core(FromBus::CommitRules(rules));
         }
         // A node that gains slots becomes writable before it owns them. One that loses them
         // redirects clients before it becomes read-only. So no client gets READONLY in between.
@@ -46,38 +46,38 @@ impl Bus {
             role => (None, role),
         };
         if let Some(role) = begins {
-            self.tell_core(FromBus::Role(role));
+            self.notify_core(FromBus::Role(role));
         }
         if let Some(map) = ready.routing {
             // A job started here reads the map at once. Its message precedes the routing.
             self.shared.bus.store_routing(map.clone());
             self.jobs.on_routing(&map);
-            self.tell_core(FromBus::Routing(map));
+            self.notify_core(FromBus::Routing(map));
         }
         if let Some(role) = ends {
-            self.tell_core(FromBus::Role(role));
+            self.notify_core(FromBus::Role(role));
         }
         self.jobs.resolve(&ready.inherited_handoffs, self.now_ms);
         if let Some(rules) = ready.commit_rules {
-            self.tell_core(FromBus::CommitRules(rules));
+            self.notify_core(FromBus::CommitRules(rules));
         }
         self.carry_links(Vec::new(), Vec::new(), to_bystanders);
         if let Some(slots) = ready.drop_slots {
-            self.tell_core(FromBus::DropSlots(slots));
+            self.notify_core(FromBus::DropSlots(slots));
         }
         self.show_lease(needless);
         if let Some(pause) = ready.pause {
-            self.tell_core(FromBus::Pause(pause));
+            self.notify_core(FromBus::Pause(pause));
         }
         if let Some(offset) = ready.watch_offset {
-            self.tell_core(FromBus::WatchOffset(offset));
+            self.notify_core(FromBus::WatchOffset(offset));
         }
         self.collect_published(ready.published);
         if ready.flush_all {
-            self.tell_core(FromBus::FlushAll);
+            self.notify_core(FromBus::FlushAll);
         }
         if let Some(end) = ready.hand_over {
-            self.tell_core(FromBus::HandOver(end));
+            self.notify_core(FromBus::HandOver(end));
         }
         ready.answers.into_iter().for_each(|answer| self.answer_when_durable(answer));
     }
@@ -104,9 +104,9 @@ impl Bus {
     fn collect_published(&mut self, published: Vec<Published>) {
         for message in published {
             if self.published.put(&self.shared.bus.incoming, message)
-                && let Some(bag) = self.published.close()
+                && let Some(message_batch) = self.published.close()
             {
-                self.tell_core(FromBus::Published(bag));
+                self.notify_core(FromBus::Published(message_batch));
             }
         }
     }
@@ -114,7 +114,7 @@ impl Bus {
     fn show_lease(&self, lease: Option<Lease>) {
         let news = lease.and_then(|lease| self.shared.leave.show(lease, Millis(self.now_ms)));
         if let Some(is_needed) = news {
-            self.tell_core(FromBus::Leave { is_needed });
+            self.notify_core(FromBus::Leave { is_needed });
         }
     }
 
@@ -124,8 +124,8 @@ impl Bus {
         close: Vec<holdfast_cluster::LinkId>,
         send: Vec<holdfast_cluster::Send>,
     ) {
-        for wish in connect {
-            self.links.connect(wish, self.now_ms, &mut self.events);
+        for requested in connect {
+            self.links.connect(requested, self.now_ms, &mut self.events);
         }
         let durable = self.record.durable();
         for frame in send {
@@ -137,10 +137,10 @@ impl Bus {
     }
 
     pub(super) fn write_down(&self, persist: Persist) {
-        self.to_keeper.send(ToNodesConf::Keep(persist));
+        self.to_nodes_conf.send(ToNodesConf::Keep(persist));
     }
 
-    pub(super) fn tell_core(&self, message: FromBus) {
+    pub(super) fn notify_core(&self, message: FromBus) {
         self.to_core.send(ToCore::Bus(message));
     }
 }

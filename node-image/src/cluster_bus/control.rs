@@ -34,10 +34,10 @@ const ARGUMENT_BYTES_MAX: usize = 1024 * 1024;
 const CONNECTIONS_MAX: usize = 256;
 
 /// Bytes that a connection may have sent before it is authenticated.
-const STRANGER_BYTES_MAX: usize = 16 * 1024;
+const UNKNOWN_PEER_BYTES_MAX: usize = 16 * 1024;
 
 /// A connection that has not authenticated within this time is closed.
-const STRANGER_PATIENCE_MS: u64 = 10_000;
+const UNKNOWN_PEER_TIMEOUT_MS: u64 = 10_000;
 
 /// Maximum input bytes buffered while a command runs.
 const INBOX_BYTES_MAX: usize = 4 * ARGUMENT_BYTES_MAX;
@@ -161,13 +161,13 @@ impl ControlConnections {
     }
 
     /// Closes connections that did not authenticate in time.
-    pub(crate) fn drop_strangers(&mut self, now_ms: u64) {
+    pub(crate) fn drop_unauthenticated(&mut self, now_ms: u64) {
         let late = |c: &Connection| {
-            !c.authenticated && now_ms.saturating_sub(c.opened_ms) > STRANGER_PATIENCE_MS
+            !c.authenticated && now_ms.saturating_sub(c.opened_ms) > UNKNOWN_PEER_TIMEOUT_MS
         };
-        let strangers: Vec<u64> =
+        let unknown_peers: Vec<u64> =
             self.connections.iter().filter(|(_, c)| late(c)).map(|(n, _)| *n).collect();
-        for number in strangers {
+        for number in unknown_peers {
             self.close(number);
         }
     }
@@ -195,7 +195,7 @@ impl ControlConnections {
     /// Reads all available input. A peer that has closed gets no more replies.
     fn read(&mut self, number: u64) -> Option<u64> {
         let connection = self.connections.get_mut(&number)?;
-        let limit = if connection.authenticated { INBOX_BYTES_MAX } else { STRANGER_BYTES_MAX };
+        let limit = if connection.authenticated { INBOX_BYTES_MAX } else { UNKNOWN_PEER_BYTES_MAX };
         loop {
             let left = connection.stream.read();
             if left.is_err() || connection.stream.inbox.len() > limit {

@@ -45,9 +45,9 @@ impl Bus {
                 let token = self.note(asker);
                 self.events.push_back(Event::Dead { token, node, boot_id, config_epoch });
             }
-            ControlCommand::Zone(zone) => self.tell_core(FromBus::Zone { zone, connection }),
+            ControlCommand::Zone(zone) => self.notify_core(FromBus::Zone { zone, connection }),
             ControlCommand::External { address, port } => {
-                self.tell_core(FromBus::External { address, port, connection });
+                self.notify_core(FromBus::External { address, port, connection });
             }
             ControlCommand::Cluster(command) => self.command_without_facts(asker, command),
             ControlCommand::MoveKeys { target, slots } => {

@@ -54,7 +54,7 @@ pub(super) struct Bus {
     pub(super) shared: Arc<Shared>,
     pub(super) to_core: Outbox<ToCore>,
     pub(super) to_disk: Outbox<ToDisk>,
-    pub(super) to_keeper: Outbox<ToNodesConf>,
+    pub(super) to_nodes_conf: Outbox<ToNodesConf>,
     pub(super) events: VecDeque<Event>,
     pub(super) published: Batches,
     /// The requester of each pending query, by query number.
@@ -151,8 +151,8 @@ impl Bus {
             self.work_off();
         }
         self.links.flush_messages(&mut self.events);
-        if let Some(bag) = self.published.close() {
-            self.tell_core(FromBus::Published(bag));
+        if let Some(message_batch) = self.published.close() {
+            self.notify_core(FromBus::Published(message_batch));
         }
     }
 
@@ -201,7 +201,7 @@ impl Bus {
                 }
             }
             ToBus::Sleep(duration) => std::thread::sleep(duration),
-            ToBus::RestDisk(duration) => self.to_keeper.send(ToNodesConf::Rest(duration)),
+            ToBus::RestDisk(duration) => self.to_nodes_conf.send(ToNodesConf::Rest(duration)),
             ToBus::DropPackets(kind) => self.links.drop_packets(kind),
             ToBus::KeysCounted { question, facts } => self.keys_counted(question, facts),
             ToBus::ExternalSet { connection, result } => {
@@ -229,7 +229,7 @@ impl Bus {
                 let config = super::setup::cluster_config(&self.shared);
                 self.events.push_back(Event::Reconfigured(Box::new(config)));
             }
-            ToBus::Published(bag) => self.published.take(bag),
+            ToBus::Published(message_batch) => self.published.take(message_batch),
             ToBus::Leave { deadline_ms } => self.events.push_back(Event::Leave { deadline_ms }),
         }
     }
@@ -262,8 +262,8 @@ impl Bus {
         if self.now_ms >= self.next_sweep_ms {
             self.next_sweep_ms = self.now_ms + SWEEP_EVERY_MS;
             self.view_is_old = true;
-            self.links.drop_strangers(self.now_ms, &self.node, &mut self.events);
-            self.controls.drop_strangers(self.now_ms);
+            self.links.drop_unauthenticated(self.now_ms, &self.node, &mut self.events);
+            self.controls.drop_unauthenticated(self.now_ms);
         }
         if let Some(again) = self.record.due(self.now_ms) {
             self.write_down(again);

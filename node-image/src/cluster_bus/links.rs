@@ -39,21 +39,21 @@ const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Maximum frame size from a non-member. Handshakes are short and only members publish. A heartbeat
 /// with gossip about thousands of nodes fits.
-const STRANGER_FRAME_BYTES_MAX: usize = 1024 * 1024;
+const UNKNOWN_PEER_FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Maximum total bytes of incomplete frames from all non-members. A joining node sends one short
 /// frame immediately.
-const STRANGERS_BYTES_MAX: usize = 64 * 1024 * 1024;
+const UNKNOWN_PEERS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A non-member with at most this much buffered is never closed because of the others.
-const STRANGER_BYTES_FREE: usize = 64 * 1024;
+const UNKNOWN_PEER_BYTES_FREE: usize = 64 * 1024;
 
 /// Maximum number of inbound links. Further ones are closed immediately.
 const INBOUND_MAX: usize = 4096;
 
 /// A link that is not known to come from a member is closed after this time. A node that knows us
 /// before we learn of it reconnects.
-const STRANGER_PATIENCE_MS: u64 = 10_000;
+const UNKNOWN_PEER_TIMEOUT_MS: u64 = 10_000;
 
 /// Sockets of links have tokens from here on; smaller ones are the bus thread's own.
 pub(super) const FIRST_TOKEN: usize = 1 << 32;
@@ -127,13 +127,20 @@ impl Links {
     }
 
     /// Starts connecting a link. An immediate failure is reported as an event.
-    pub(super) fn connect(&mut self, wish: Connect, now_ms: u64, events: &mut VecDeque<Event>) {
-        let opened = connect_from(wish.address, self.source)
-            .and_then(|socket| self.secure_opened(socket, &wish))
-            .and_then(|socket| self.add(wish.link, socket, wish.address.ip(), true, now_ms));
+    pub(super) fn connect(
+        &mut self,
+        requested: Connect,
+        now_ms: u64,
+        events: &mut VecDeque<Event>,
+    ) {
+        let opened = connect_from(requested.address, self.source)
+            .and_then(|socket| self.secure_opened(socket, &requested))
+            .and_then(|socket| {
+                self.add(requested.link, socket, requested.address.ip(), true, now_ms)
+            });
         if let Err(error) = opened {
             let refused = error.kind() == io::ErrorKind::ConnectionRefused;
-            events.push_back(Event::ConnectFailed { link: wish.link, refused });
+            events.push_back(Event::ConnectFailed { link: requested.link, refused });
         }
     }
 
@@ -353,7 +360,7 @@ impl Links {
         let Some(link) = self.links.get_mut(&id).filter(|link| !link.connecting) else { return };
         let left = link.stream.read();
         let is_of_member = link.is_of_member;
-        let bytes_max = if is_of_member { FRAME_BYTES_MAX } else { STRANGER_FRAME_BYTES_MAX };
+        let bytes_max = if is_of_member { FRAME_BYTES_MAX } else { UNKNOWN_PEER_FRAME_BYTES_MAX };
         let cut = cut_frames(&mut link.stream.inbox, bytes_max, |frame| {
             if self.dropped.is_none() || bus::frame_type(frame) != self.dropped {
                 events.push_back(Event::Packet { link: id, frame: frame.to_vec() });
@@ -362,7 +369,8 @@ impl Links {
         let waiting = link.stream.inbox.len();
         // Frames before an oversized one may identify a member, so decide in the next turn.
         let judged = cut.sane || (cut.frames > 0 && !is_of_member && left.is_ok());
-        let greedy = !is_of_member && waiting > STRANGER_BYTES_FREE && self.strangers_are_greedy();
+        let greedy =
+            !is_of_member && waiting > UNKNOWN_PEER_BYTES_FREE && self.unknown_peers_are_greedy();
         if !judged || greedy {
             // The framing is lost, and the next frame cannot be found.
             let why = if greedy {
@@ -385,9 +393,9 @@ impl Links {
     }
 
     /// True if non-members together exceed the limit on incomplete frames.
-    fn strangers_are_greedy(&self) -> bool {
-        let strangers = self.links.values().filter(|link| !link.is_of_member);
-        strangers.map(|link| link.stream.inbox.len()).sum::<usize>() > STRANGERS_BYTES_MAX
+    fn unknown_peers_are_greedy(&self) -> bool {
+        let unknown_peers = self.links.values().filter(|link| !link.is_of_member);
+        unknown_peers.map(|link| link.stream.inbox.len()).sum::<usize>() > UNKNOWN_PEERS_BYTES_MAX
     }
 
     /// True when some link has more to read without a new event.
@@ -403,7 +411,7 @@ impl Links {
     }
 
     /// Closes inbound links of non-members that have timed out.
-    pub(super) fn drop_strangers(
+    pub(super) fn drop_unauthenticated(
         &mut self,
         now_ms: u64,
         node: &Node,
@@ -413,7 +421,7 @@ impl Links {
             .links
             .iter()
             .filter(|(id, link)| id.is_inbound() && !link.is_of_member)
-            .filter(|(_, link)| now_ms.saturating_sub(link.opened_ms) > STRANGER_PATIENCE_MS)
+            .filter(|(_, link)| now_ms.saturating_sub(link.opened_ms) > UNKNOWN_PEER_TIMEOUT_MS)
             .map(|(id, _)| *id)
             .collect();
         for id in overdue {

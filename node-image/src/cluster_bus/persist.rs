@@ -25,7 +25,7 @@ pub(super) struct PersistState {
 
 impl PersistState {
     /// Queues a text for writing. Returns it if it should be written now.
-    pub(super) fn wish(&mut self, persist: Persist) -> Option<Persist> {
+    pub(super) fn submit(&mut self, persist: Persist) -> Option<Persist> {
         let whole = persist.whole || self.next.take().is_some_and(|next| next.whole);
         self.next = Some(Persist { whole, ..persist });
         self.begin()
@@ -90,9 +90,9 @@ mod tests {
     #[test]
     fn of_the_texts_that_wait_only_the_newest_is_written() {
         let mut record = PersistState::default();
-        assert_eq!(record.wish(persist(1)), Some(persist(1)));
-        assert_eq!(record.wish(persist(2)), None);
-        assert_eq!(record.wish(persist(3)), None);
+        assert_eq!(record.submit(persist(1)), Some(persist(1)));
+        assert_eq!(record.submit(persist(2)), None);
+        assert_eq!(record.submit(persist(3)), None);
         assert_eq!(record.written(Ticket(1)), Some(persist(3)));
         assert_eq!(record.durable(), Ticket(1));
         assert_eq!(record.written(Ticket(3)), None);
@@ -102,11 +102,11 @@ mod tests {
     #[test]
     fn whoever_asked_for_the_file_itself_gets_it_with_a_later_text() {
         let mut record = PersistState::default();
-        record.wish(persist(1));
-        record.wish(Persist { whole: true, ..persist(2) });
-        record.wish(persist(3));
+        record.submit(persist(1));
+        record.submit(Persist { whole: true, ..persist(2) });
+        record.submit(persist(3));
         assert_eq!(record.written(Ticket(1)), Some(Persist { whole: true, ..persist(3) }));
-        record.wish(persist(4));
+        record.submit(persist(4));
         let after_a_failure = Some(Persist { whole: true, ..persist(4) });
         assert_eq!(record.failed(Ticket(3), 0), after_a_failure);
     }
@@ -114,12 +114,12 @@ mod tests {
     #[test]
     fn a_text_that_could_not_be_written_is_tried_again_after_a_pause() {
         let mut record = PersistState::default();
-        record.wish(persist(1));
+        record.submit(persist(1));
         assert_eq!(record.failed(Ticket(1), 1000), None);
         assert_eq!(record.due(1499), None);
         assert_eq!(record.due(1500), Some(persist(1)));
         assert_eq!(record.durable(), Ticket(0));
-        assert_eq!(record.wish(persist(2)), None);
+        assert_eq!(record.submit(persist(2)), None);
         assert_eq!(record.failed(Ticket(1), 1600), Some(persist(2)));
     }
 }

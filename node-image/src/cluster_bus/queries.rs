@@ -56,7 +56,7 @@ impl Bus {
         }
         let question = self.next_token();
         self.questions.insert(question, PendingQuery { asker, command });
-        self.tell_core(FromBus::CountKeys { question, slots });
+        self.notify_core(FromBus::CountKeys { question, slots });
     }
 
     pub(super) fn keys_counted(&mut self, question: u64, facts: CommandFacts) {
@@ -119,7 +119,7 @@ impl Bus {
             }
             Asker::Import(client) => {
                 let result = reply.map(drop);
-                self.tell_core(FromBus::Keys(migration::KeyRequest::Claimed { client, result }));
+                self.notify_core(FromBus::Keys(migration::KeyRequest::Claimed { client, result }));
             }
         }
     }

@@ -108,12 +108,12 @@ pub fn start(
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,
     to_disk: Outbox<ToDisk>,
-    to_keeper: Outbox<ToNodesConf>,
+    to_nodes_conf: Outbox<ToNodesConf>,
 ) -> Result<(), StartError> {
     if !shared.config.load().cluster_enabled() {
         return Ok(());
     }
-    let mut bus = build(parts, shared, to_core, to_disk, to_keeper)?;
+    let mut bus = build(parts, shared, to_core, to_disk, to_nodes_conf)?;
     bus.work_off();
     bus.show();
     let thread = std::thread::Builder::new().name("bus".to_owned()).spawn(move || bus.run());
@@ -125,7 +125,7 @@ fn build(
     shared: &Arc<Shared>,
     to_core: Outbox<ToCore>,
     to_disk: Outbox<ToDisk>,
-    to_keeper: Outbox<ToNodesConf>,
+    to_nodes_conf: Outbox<ToNodesConf>,
 ) -> Result<Bus, StartError> {
     let config = shared.config.load_full();
     let node = restore_node(shared, &config)?;
@@ -158,7 +158,7 @@ fn build(
         shared: Arc::clone(shared),
         to_core,
         to_disk,
-        to_keeper,
+        to_nodes_conf,
         events: [holdfast_cluster::Event::Tick].into(),
         published: pubsub::Batches::default(),
         askers: std::collections::BTreeMap::new(),

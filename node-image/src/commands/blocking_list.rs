@@ -55,9 +55,9 @@ pub(super) fn brpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `BLMPOP timeout numkeys key... LEFT|RIGHT [COUNT n]`
 pub(super) fn blmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let wish = PopMany::parse(args.get(2..).unwrap_or_default())?;
+    let requested = PopMany::parse(args.get(2..).unwrap_or_default())?;
     let deadline_ms = deadline_ms(args[1], ctx.now_ms)?;
-    if wish.run(ctx)? { Ok(Outcome::Done) } else { wait(wish.keys, deadline_ms) }
+    if requested.run(ctx)? { Ok(Outcome::Done) } else { wait(requested.keys, deadline_ms) }
 }
 
 fn move_or_wait(

@@ -292,11 +292,12 @@ fn asked<'a, 'b>(args: &'a [&'b [u8]]) -> Result<(&'static Command, &'a [&'b [u8
     Ok((command, request))
 }
 
-const UNTOLD: CommandError = CommandError::new("ERR Invalid arguments specified for command");
+const INVALID_ARGUMENTS: CommandError =
+    CommandError::new("ERR Invalid arguments specified for command");
 
 fn getkeys(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     let (command, request) = asked(args)?;
-    let positions = keys::positions(command, request).ok_or(UNTOLD)?;
+    let positions = keys::positions(command, request).ok_or(INVALID_ARGUMENTS)?;
     ctx.reply.array(positions.len());
     for at in positions {
         ctx.reply.bulk(request.get(at).copied().unwrap_or_default());
@@ -308,7 +309,7 @@ fn getkeysandflags(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Command
     let (command, request) = asked(args)?;
     let mut found = Vec::new();
     if !keys::visit(command, request, |at, usage| found.push((at, usage))) {
-        return Err(UNTOLD);
+        return Err(INVALID_ARGUMENTS);
     }
     ctx.reply.array(found.len());
     for (at, usage) in found {

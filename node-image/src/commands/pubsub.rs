@@ -263,7 +263,7 @@ fn carry(ctx: &mut Ctx<'_>, args: &[&[u8]], sharded: bool) -> Result<(), Command
         return Err(CommandError::new("ERR the message is too long for the cluster bus"));
     }
     let published = Published { channel: channel.to_vec(), message: message.to_vec(), sharded };
-    if ctx.core.pubsub.bags.put(&ctx.core.shared.bus.outgoing, published) {
+    if ctx.core.pubsub.batches.put(&ctx.core.shared.bus.outgoing, published) {
         pass_on_published(ctx.core);
     }
     Ok(())

@@ -19,7 +19,7 @@ const WINDOW: usize = 1024;
 const REPEATS_MAX: i64 = 1 << 26;
 
 /// Parses the count of SRANDMEMBER and similar commands: how many, and whether repeats are allowed.
-pub(super) fn wished(arg: &[u8]) -> Result<(usize, bool), CommandError> {
+pub(super) fn parse_count(arg: &[u8]) -> Result<(usize, bool), CommandError> {
     match integer(arg)? {
         i64::MIN => Err(CommandError::new(
             "ERR value is out of range, value must between -9223372036854775807 and \
@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn a_negative_count_allows_repetitions_within_reason() {
-        assert_eq!(wished(b"5"), Ok((5, false)));
-        assert_eq!(wished(b"-5"), Ok((5, true)));
-        assert!(wished(b"-9223372036854775808").is_err());
-        assert!(wished(b"-9223372036854775807").is_err());
-        assert_eq!(wished(b"9223372036854775807"), Ok((i64::MAX as usize, false)));
+        assert_eq!(parse_count(b"5"), Ok((5, false)));
+        assert_eq!(parse_count(b"-5"), Ok((5, true)));
+        assert!(parse_count(b"-9223372036854775808").is_err());
+        assert!(parse_count(b"-9223372036854775807").is_err());
+        assert_eq!(parse_count(b"9223372036854775807"), Ok((i64::MAX as usize, false)));
     }
 }

@@ -111,7 +111,7 @@ fn a_conditional_line_applies_only_if_its_directive_is_known() {
 
 /// CPU lists use the syntax of redis.conf. An invalid list is refused, not ignored.
 #[test]
-fn processors_are_told_one_by_one_in_ranges_and_in_steps() {
+fn processors_are_listed_one_by_one_in_ranges_and_in_steps() {
     let read = |list: &str| kinds::processor_numbers(list);
     assert_eq!(read("0-7:2"), Ok(vec![0, 2, 4, 6]));
     assert_eq!(read("1,10-12"), Ok(vec![1, 10, 11, 12]));

@@ -66,7 +66,7 @@ impl AofNames {
     }
 
     /// The manifest of an invalidated set, which startup must not load. See [`condemn`].
-    fn condemned(&self) -> PathBuf {
+    fn invalidated(&self) -> PathBuf {
         self.path(&format!("{}.manifest.condemned", self.stem))
     }
 }
@@ -129,7 +129,7 @@ pub fn exists(names: &AofNames) -> bool {
 
 /// True if a set exists, even an invalidated one. An RDB file next to it is older.
 pub fn outdates_snapshot(names: &AofNames) -> bool {
-    exists(names) || names.condemned().exists()
+    exists(names) || names.invalidated().exists()
 }
 
 fn at<T>(path: &Path, result: io::Result<T>) -> Result<T, AofError> {
@@ -144,9 +144,9 @@ fn synced<T>(path: &Path, result: io::Result<T>) -> Result<T, AofError> {
 /// Until the new base is complete, a restart finds no data instead of the old data. This needs no
 /// disk space, and only the next manifest undoes it.
 pub fn condemn(names: &AofNames) -> Result<(), AofError> {
-    let (path, condemned) = (names.manifest(), names.condemned());
-    match fs::rename(&path, &condemned) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !condemned.exists() => Ok(()),
+    let (path, invalidated) = (names.manifest(), names.invalidated());
+    match fs::rename(&path, &invalidated) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !invalidated.exists() => Ok(()),
         Err(error) if error.kind() != io::ErrorKind::NotFound => at(&path, Err(error)),
         // Sync even if it was renamed earlier, because that may not be durable yet.
         _ => at(&path, durable::sync_directory_of(&path)),
@@ -155,8 +155,8 @@ pub fn condemn(names: &AofNames) -> Result<(), AofError> {
 
 /// Removes the leftovers of an interrupted first base when startup loads no set.
 pub fn tidy(names: &AofNames) -> Result<(), AofError> {
-    if let Some(condemned) = read(names.condemned())? {
-        leftovers::remove(names, &condemned);
+    if let Some(invalidated) = read(names.invalidated())? {
+        leftovers::remove(names, &invalidated);
     }
     Ok(())
 }
@@ -181,7 +181,7 @@ fn read(path: PathBuf) -> Result<Option<Manifest>, AofError> {
 /// empty.
 pub fn find(names: &AofNames) -> Result<Option<Manifest>, AofError> {
     let Some(manifest) = read_manifest(names)? else {
-        return if names.condemned().exists() { Ok(None) } else { adopt(names) };
+        return if names.invalidated().exists() { Ok(None) } else { adopt(names) };
     };
     move_single(names, &manifest)?;
     for file in manifest.base.iter().chain(&manifest.increments) {
@@ -271,7 +271,7 @@ impl AofSet {
         if let Some(manifest) = &manifest {
             leftovers::set_aside_except(&names, Some(manifest))?;
             leftovers::remove(&names, manifest);
-            at(&directory, durable::remove(&names.condemned()))?;
+            at(&directory, durable::remove(&names.invalidated()))?;
         }
         let mut manifest = manifest.map_or_else(|| begin_empty(&names), Ok)?;
         let history = std::mem::take(&mut manifest.history);
@@ -302,7 +302,7 @@ impl AofSet {
             found => found?,
         };
         let old = match old {
-            None => read(names.condemned())?,
+            None => read(names.invalidated())?,
             named => named,
         };
         if old.is_none() {
@@ -399,8 +399,8 @@ impl AofSet {
         }
         self.is_named = true;
         // If both files exist, the manifest takes precedence.
-        let condemned = self.names.condemned();
-        at(&condemned, durable::remove(&condemned))?;
+        let invalidated = self.names.invalidated();
+        at(&invalidated, durable::remove(&invalidated))?;
         let history = std::mem::take(&mut self.manifest.history);
         self.forget(&history)?;
         self.base_bytes = self.bytes();

@@ -269,7 +269,7 @@ mod tests {
     use crate::messages::mailbox;
 
     #[test]
-    fn an_encoder_that_panics_tells_its_end_and_leaves_no_file() {
+    fn an_encoder_that_panics_reports_its_end_and_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("half");
         std::fs::write(&path, b"half").unwrap();
@@ -280,9 +280,9 @@ mod tests {
             panic!("as a broken value might");
         });
         assert!(died.join().is_err());
-        let told = inbox.recv().unwrap();
+        let reported = inbox.recv().unwrap();
         assert!(matches!(
-            told,
+            reported,
             ToCore::Disk(FromDisk::SnapshotEnded { run: 7, result: Err(_), .. })
         ));
         assert!(!path.exists());

@@ -405,7 +405,7 @@ impl Open {
         let raw = self.buffer.get(self.at..self.at + bytes).unwrap_or_default();
         let Some(batch) = &mut self.batch else {
             if is_command {
-                chain.on_stranger();
+                chain.on_foreign_command();
             }
             return;
         };

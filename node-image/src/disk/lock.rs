@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_process_is_told_which_directory_is_taken_and_the_next_one_gets_it() {
+    fn a_second_process_learns_which_directory_is_taken_and_the_next_one_gets_it() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().to_str().unwrap();
         let mut config = Config::default();

@@ -21,7 +21,7 @@ pub(crate) fn start_all(
     bus: &Outbox<ToBus>,
 ) -> io::Result<Outbox<ToNodesConf>> {
     let config = shared.config.load_full();
-    let keeper = start_keeper_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
+    let keeper = start_nodes_conf_with(&config, bus.clone(), Arc::clone(&shared.stats.disk))?;
     status::start(shared)?;
     let waiting_bytes = Arc::clone(&shared.stats.aof_waiting_bytes);
     start_with(&config, mailbox, core.clone(), bus.clone(), keeper.clone(), waiting_bytes)?;
@@ -30,21 +30,21 @@ pub(crate) fn start_all(
 
 /// Starts the writer of nodes.conf, when this is a node of a cluster.
 pub fn start_keeper(config: &Config, bus: Outbox<ToBus>) -> io::Result<Outbox<ToNodesConf>> {
-    start_keeper_with(config, bus, Arc::default())
+    start_nodes_conf_with(config, bus, Arc::default())
 }
 
 /// The same, with the status that its faults are reported to.
-fn start_keeper_with(
+fn start_nodes_conf_with(
     config: &Config,
     bus: Outbox<ToBus>,
     status: Arc<DiskStatus>,
 ) -> io::Result<Outbox<ToNodesConf>> {
-    let (to_keeper, mailbox) = mailbox(None);
+    let (to_nodes_conf, mailbox) = mailbox(None);
     if config.cluster_enabled() {
         let path = path_in_dir(config, config.text(Name::ClusterConfigFile));
         nodes_conf::start_with(path, mailbox, bus, status)?;
     }
-    Ok(to_keeper)
+    Ok(to_nodes_conf)
 }
 
 /// Starts the disk thread. It also sends messages to itself, so another thread forwards `requests`.

@@ -182,8 +182,8 @@ impl Disk {
             ToDisk::Condemn { names } => {
                 // On a repeated request, the new data may already have its manifest.
                 let is_over = self.set.as_ref().is_some_and(AofSet::is_named);
-                let condemned = if is_over { Ok(()) } else { aof_files::condemn(&names) };
-                self.tell(FromDisk::Condemned(condemned.map_err(|error| error.to_string())));
+                let invalidated = if is_over { Ok(()) } else { aof_files::condemn(&names) };
+                self.tell(FromDisk::Condemned(invalidated.map_err(|error| error.to_string())));
             }
             // An active set has everything in the snapshot, and more.
             ToDisk::Retire { .. } if self.set.is_some() => {}
@@ -259,7 +259,7 @@ impl Disk {
                 self.rewrite_from = Some(set.increment());
                 self.set = Some(set);
             }
-            Err(error) => self.tell_end(attempt, Err(error)),
+            Err(error) => self.report_end(attempt, Err(error)),
         }
     }
 
@@ -305,7 +305,7 @@ impl Disk {
                 self.durable_bytes = None;
                 self.synced();
             }
-            Err(error) => self.tell_end(attempt, Err(error)),
+            Err(error) => self.report_end(attempt, Err(error)),
         }
     }
 
@@ -321,11 +321,11 @@ impl Disk {
             drop(std::fs::remove_file(temporary));
         }
         self.in_background(move || drop(replaced));
-        self.tell_end(attempt, result);
-        self.tell_sizes();
+        self.report_end(attempt, result);
+        self.report_sizes();
     }
 
-    fn tell_end(&mut self, attempt: u64, result: Result<(), AofError>) {
+    fn report_end(&mut self, attempt: u64, result: Result<(), AofError>) {
         if let Err(error) = &result
             && error.is_final()
         {
@@ -344,7 +344,7 @@ impl Disk {
         self.tell(FromDisk::SyncFailed(text));
     }
 
-    fn tell_sizes(&self) {
+    fn report_sizes(&self) {
         if let Some(set) = &self.set {
             let (bytes, base_bytes) = set.sizes();
             self.tell(FromDisk::Sizes { bytes, base_bytes });
@@ -365,7 +365,7 @@ impl Disk {
         std::thread::sleep(self.rest);
         let began = Instant::now();
         let appended = set.append(&self.pending);
-        self.tell_long(Event::AofWrite, began);
+        self.report_long(Event::AofWrite, began);
         match appended {
             Ok(()) => {
                 self.pending.clear();
@@ -396,7 +396,7 @@ impl Disk {
     }
 
     /// Reports the duration of an operation that took 1 ms or longer.
-    fn tell_long(&self, event: Event, began: Instant) {
+    fn report_long(&self, event: Event, began: Instant) {
         let time = began.elapsed();
         if time >= Duration::from_millis(1) {
             self.tell(FromDisk::Took { event, time });

@@ -38,7 +38,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
         FromBus::DropSlots(slots) => migration::lost_slots::lose(core, &slots),
         FromBus::Pause(pause) => on_pause(core, pause),
         FromBus::WatchOffset(offset) => replication::watch_offset(core, offset),
-        FromBus::Published(bag) => core.pubsub.bags.take(bag),
+        FromBus::Published(message_batch) => core.pubsub.batches.take(message_batch),
         FromBus::FlushAll => flush_all(core),
         FromBus::HandOver(end) => shutdown::on_hand_over(core, end),
         FromBus::CountKeys { question, slots } => {
@@ -62,7 +62,7 @@ pub fn on_message(core: &mut Core, message: FromBus) {
 /// Delivers messages from other nodes to local subscribers, as many as the turn has time for.
 pub(crate) fn deliver_published(core: &mut Core) {
     let began = Instant::now();
-    while let Some(message) = core.pubsub.bags.next(&core.shared.bus.incoming, began) {
+    while let Some(message) = core.pubsub.batches.next(&core.shared.bus.incoming, began) {
         let Published { channel, message, sharded } = message;
         if sharded {
             core.deliver_in_shard(&channel, &message);
@@ -74,8 +74,8 @@ pub(crate) fn deliver_published(core: &mut Core) {
 
 /// Forwards the messages published in this turn to the other nodes.
 pub(crate) fn pass_on_published(core: &mut Core) {
-    if let Some(bag) = core.pubsub.bags.close() {
-        persistence::held_output::publish(core, bag);
+    if let Some(message_batch) = core.pubsub.batches.close() {
+        persistence::held_output::publish(core, message_batch);
     }
 }
 
@@ -97,7 +97,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
     if !core.routing.ok {
         write_lease::give_up(core);
     }
-    say_lame(core);
+    announce_lost_data(core);
     standalone::on_routing(core);
     if core.is_sharded() {
         dispatch::redirect_blocked(core);
@@ -107,7 +107,7 @@ fn on_routing(core: &mut Core, map: Arc<SlotMap>) {
 }
 
 /// Publishes whether the node restarted without data, which only the cluster state machine knows.
-fn say_lame(core: &Core) {
+fn announce_lost_data(core: &Core) {
     match (core.routing.lame, core.shared.boot()) {
         (true, BootState::Loading | BootState::Ready) => core.shared.set_boot(BootState::Lame),
         (false, BootState::Lame) => core.shared.set_boot(BootState::Ready),

@@ -95,7 +95,7 @@ pub struct Migrations {
     /// Keys that are still to be deleted.
     pub(crate) lost: lost_slots::LostSlots,
     /// The last announcement to replicas about stray keys and leaving slots.
-    pub(crate) told: announcements::Announcement,
+    pub(crate) reported: announcements::Announcement,
     /// Stray slots that this node knew of when it was promoted, until the cluster has marked them.
     pub(crate) inherited: SlotSet,
     last_report: open_slots::LastReport,
@@ -198,7 +198,7 @@ pub(crate) fn forget_all(core: &mut Core) {
     core.migrations.imports.forget_all();
     export::forget_all(core);
     lost_slots::forget(core);
-    core.migrations.told = announcements::Announcement::default();
+    core.migrations.reported = announcements::Announcement::default();
     core.migrations.inherited = SlotSet::new();
 }
 
@@ -218,7 +218,8 @@ fn strays(core: &Core) -> SlotSet {
 /// Hides the keys of slots being imported or deleted, and unhides those that this shard owns.
 fn hide(core: &mut Core) {
     let is_replica = core.replication.is_replica();
-    let mut hidden = if is_replica { core.migrations.told.slots().clone() } else { strays(core) };
+    let mut hidden =
+        if is_replica { core.migrations.reported.slots().clone() } else { strays(core) };
     if !hidden.is_empty() {
         let primary = core.routing.my_primary.unwrap_or(core.routing.my_id);
         hidden = hidden.difference(&core.routing.slots_of(primary));

@@ -20,9 +20,9 @@ pub struct OomScore {
 
 /// Sets the score that the configuration and the role ask for.
 pub fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
-    let wish = config.text(Name::OomScoreAdj);
+    let requested = config.text(Name::OomScoreAdj);
     let base = core.oom_score.base;
-    if wish == "no" {
+    if requested == "no" {
         if let Some(base) = base {
             write(base)?;
             core.oom_score.base = None;
@@ -37,7 +37,7 @@ pub fn apply(core: &mut Core, config: &Config) -> std::io::Result<()> {
     let values = config.text(Name::OomScoreAdjValues);
     let value = values.split_whitespace().nth(place).and_then(|word| word.parse::<i32>().ok());
     let value = value.unwrap_or(0);
-    let score = if wish == "absolute" { value } else { base + value };
+    let score = if requested == "absolute" { value } else { base + value };
     write(score.clamp(-MAX, MAX))?;
     core.oom_score.base = Some(base);
     Ok(())

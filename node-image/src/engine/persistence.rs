@@ -45,7 +45,7 @@ pub(crate) use save::{owes_snapshot, soon as save_soon};
 /// (`engine/dispatch/backpressure.rs`).
 const WAITING_BYTES_MAX: i64 = 64 << 20;
 /// Delay before retrying a failed invalidation of the old AOF set.
-const CONDEMN_AGAIN_MS: i64 = 1000;
+const INVALIDATE_AGAIN_MS: i64 = 1000;
 
 /// The command thread's persistence state.
 pub struct Persistence {
@@ -98,7 +98,7 @@ struct Aof {
     /// invalidates it, or a later start with the AOF enabled would restore stale data.
     misses_changes: bool,
     /// When to retry a failed invalidation.
-    condemn_at_ms: Option<i64>,
+    invalidate_at_ms: Option<i64>,
     refused: Option<String>,
     failed: Option<String>,
     /// Why there is no complete AOF, although one is required.
@@ -138,7 +138,7 @@ impl Persistence {
                 is_promised: false,
                 is_condemning: false,
                 misses_changes: false,
-                condemn_at_ms: None,
+                invalidate_at_ms: None,
                 refused: None,
                 failed: None,
                 lost: None,
@@ -365,7 +365,7 @@ fn put_aside(core: &mut Core) {
 /// True if no AOF receives effects from now on, so a snapshot taken now is at least as new as any
 /// AOF set.
 fn keeps_no_file(core: &mut Core) -> bool {
-    close_unwished(core);
+    close_if_disabled(core);
     !core.persistence.aof.open && !core.config.yes(Name::Appendonly)
 }
 
@@ -384,7 +384,7 @@ pub(crate) fn is_condemning(core: &Core) -> bool {
 }
 
 /// Handles the disk thread's result of invalidating the old set.
-pub(crate) fn on_condemned(core: &mut Core, result: Result<(), String>) {
+pub(crate) fn on_invalidated(core: &mut Core, result: Result<(), String>) {
     let aof = &mut core.persistence.aof;
     match result {
         Ok(()) => aof.is_condemning = false,
@@ -393,7 +393,7 @@ pub(crate) fn on_condemned(core: &mut Core, result: Result<(), String>) {
                 "failed to retire the old append only file; this replica cannot be promoted until \
                  that succeeds: {error}"
             );
-            aof.condemn_at_ms = Some(core.now_ms + CONDEMN_AGAIN_MS);
+            aof.invalidate_at_ms = Some(core.now_ms + INVALIDATE_AGAIN_MS);
         }
     }
 }
@@ -403,26 +403,26 @@ pub fn cron(core: &mut Core) {
     if boot::is_loading(core) {
         return;
     }
-    let wished = core.config.yes(Name::Appendonly);
+    let desired = core.config.yes(Name::Appendonly);
     let aof = &mut core.persistence.aof;
-    if !wished {
+    if !desired {
         // Disabling the AOF means that writes should proceed without it.
         aof.lost = None;
         aof.is_promised = false;
     }
-    if !wished && aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_kept) {
+    if !desired && aof.rewrite.as_ref().is_some_and(|rewrite| rewrite.is_kept) {
         // Include Redis' wording, which people search the logs for.
         tracing::info!(
             "Aborting the AOF rewrite and deleting its file (in Redis: Killing AOF child)"
         );
         rewrite::give_up(core);
     }
-    close_unwished(core);
+    close_if_disabled(core);
     let aof = &mut core.persistence.aof;
     if core.now_ms >= aof.retry_at_ms && aof.rewrite.is_none() {
-        aof.wanted |= wished && (!aof.open || outgrown(aof, &core.config));
+        aof.wanted |= desired && (!aof.open || outgrown(aof, &core.config));
     }
-    if core.persistence.aof.condemn_at_ms.take_if(|at_ms| *at_ms <= core.now_ms).is_some() {
+    if core.persistence.aof.invalidate_at_ms.take_if(|at_ms| *at_ms <= core.now_ms).is_some() {
         core.to_disk.send(ToDisk::Condemn { names: names(&core.config) });
     }
     data_marker::cron(core);
@@ -441,7 +441,7 @@ pub fn on_config(core: &mut Core) {
     }
 }
 
-fn close_unwished(core: &mut Core) {
+fn close_if_disabled(core: &mut Core) {
     let aof = &core.persistence.aof;
     if !core.config.yes(Name::Appendonly) && !aof.wanted && aof.rewrite.is_none() {
         close(core);

@@ -249,26 +249,26 @@ fn begin(core: &mut Core, how: ShutdownOptions) {
         core.shutdown.how.snapshot = Snapshot::Skip;
     }
     let owns_slots = core.is_cluster() && !core.routing.slots_of(core.routing.my_id).is_empty();
-    let has_heir = core.shared.stats.synced_replicas.get() > 0;
+    let has_successor = core.shared.stats.synced_replicas.get() > 0;
     let was = core.shared.boot();
     core.shutdown.was = Some(was);
     core.shared.set_boot(BootState::Leaving);
     // After a disk failure, switch over despite `now`: replicas have the writes that the disk lost.
     let hands_over = !how.now || core.persistence.has_failed();
-    if owns_slots && has_heir && hands_over && was == BootState::Ready {
+    if owns_slots && has_successor && hands_over && was == BootState::Ready {
         core.to_bus.send(ToBus::Leave { deadline_ms: HAND_OVER_MS });
         let until_ms = core.now_ms + HAND_OVER_MS as i64 + GRACE_MS;
         core.shutdown.phase = Phase::HandingOver { until_ms };
         return;
     }
-    let patience_ms = core.config.int(Name::ShutdownTimeout).saturating_mul(1000);
+    let timeout_ms = core.config.int(Name::ShutdownTimeout).saturating_mul(1000);
     let offset = core.log.end();
-    if how.now || patience_ms == 0 || !replication::has_lagging(core, offset) {
+    if how.now || timeout_ms == 0 || !replication::has_lagging(core, offset) {
         return flush(core);
     }
     core.pauses.set_cluster(Some(i64::MAX));
     replication::ask_for_acks(core);
-    let until_ms = core.now_ms.saturating_add(patience_ms);
+    let until_ms = core.now_ms.saturating_add(timeout_ms);
     core.shutdown.phase = Phase::AwaitingReplicas { until_ms, offset };
 }
 

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 33 * 1024 * 1024;
 /// Overhead of a message in addition to its text.
 const MESSAGE_BYTES: usize = 96;
 /// A batch with this many messages is sent before the turn ends.
-const BAG_MESSAGES_MAX: usize = 1024;
+const BATCH_MESSAGES_MAX: usize = 1024;
 /// Time budget for messages in each turn.
 const SHARE: Duration = Duration::from_millis(1);
 
@@ -71,7 +71,7 @@ impl Batches {
             way.bytes.fetch_add(cost, Relaxed);
             self.leaving.push(message);
         }
-        self.leaving.len() >= BAG_MESSAGES_MAX
+        self.leaving.len() >= BATCH_MESSAGES_MAX
     }
 
     /// Takes the outgoing batch, unless it is empty.
@@ -80,8 +80,8 @@ impl Batches {
     }
 
     /// Queues a received batch.
-    pub(crate) fn take(&mut self, bag: Vec<Published>) {
-        self.came.extend(bag);
+    pub(crate) fn take(&mut self, message_batch: Vec<Published>) {
+        self.came.extend(message_batch);
     }
 
     /// True while received messages remain unhandled.
@@ -98,7 +98,7 @@ impl Batches {
         way.bytes.fetch_sub(cost(&message), Relaxed);
         if self.came.is_empty() {
             // A burst must not keep its memory for ever.
-            self.came.shrink_to(BAG_MESSAGES_MAX);
+            self.came.shrink_to(BATCH_MESSAGES_MAX);
         }
         Some(message)
     }
@@ -121,9 +121,9 @@ mod tests {
         let way = &core.shared.bus.outgoing;
         assert!(way.bytes.load(Relaxed) <= BYTES_MAX);
         assert_eq!(way.lost(), 40 - 32);
-        let mut bags = Batches::default();
-        bags.take(core.pubsub.bags.close().unwrap());
-        while bags.next(way, Instant::now()).is_some() {}
+        let mut batches = Batches::default();
+        batches.take(core.pubsub.batches.close().unwrap());
+        while batches.next(way, Instant::now()).is_some() {}
         assert_eq!(way.bytes.load(Relaxed), 0);
     }
 }

@@ -149,7 +149,7 @@ impl Peer {
     }
 
     /// Sets the reply timeout.
-    pub(crate) fn set_patience(&mut self, patience: Duration) {
+    pub(crate) fn set_timeout(&mut self, patience: Duration) {
         self.patience = patience;
     }
 

@@ -47,7 +47,7 @@ mod tests {
     use crate::engine::clients::output::Output;
 
     #[test]
-    fn large_pieces_leave_a_ration_at_a_time_and_in_order() {
+    fn large_pieces_leave_a_budget_at_a_time_and_in_order() {
         let (mut output, mut socket) = (Output::default(), Vec::new());
         let pieces = [vec![1; 70_000], vec![2; 180_000]];
         pieces.iter().for_each(|piece| output.push_owned(piece.clone(), 0));

@@ -99,7 +99,7 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
     let is_writing_turn = write_lease::is_writing_turn(core);
     let keeps_buffers = core.memory.keeps_reply_buffers;
     let is_urgent = core.exit_code.is_some() || core.scripts.running.is_some();
-    let ration = send_budget::of(core, id);
+    let budget = send_budget::of(core, id);
     let Some(client) = core.clients.get_mut(id) else { return };
     client.flush_queued = false;
     if client.close_now {
@@ -113,13 +113,13 @@ pub(super) fn flush(core: &mut Core, id: ClientId) {
         || client.kind != ClientKind::Normal
         || client.close_after_reply
         || client.output.len() > BUFFER_BYTES;
-    let written = send(socket, is_urgent, |socket| match ration {
+    let written = send(socket, is_urgent, |socket| match budget {
         Some(left) => client.output.write_to(&mut BudgetedWriter { socket, left }, released),
         None => client.output.write_to(socket, released),
     });
     match written {
         Ok(written) => {
-            if ration == Some(written) {
+            if budget == Some(written) {
                 // The socket still has room, so no writable event will come.
                 client.flush_queued = true;
                 core.to_flush.push(id);
@@ -381,7 +381,7 @@ mod tests {
     /// The limit applies while reading. Otherwise 1000 unauthenticated clients, at a megabyte each,
     /// would take a gigabyte until the end of the turn.
     #[test]
-    fn no_more_is_read_from_a_stranger_than_it_may_send() {
+    fn no_more_is_read_before_authentication_than_is_allowed() {
         let mut core = core();
         set(&mut core, "requirepass", "pw");
         let (id, mut other) = connect(&mut core);
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_in_a_strangers_socket_is_read_once_it_is_known() {
+    fn what_was_left_in_the_socket_is_read_after_authentication() {
         let mut core = core();
         set(&mut core, "requirepass", "pw");
         let (id, mut other) = connect(&mut core);

@@ -224,8 +224,8 @@ impl<'a> Elements<'a> {
         let is_compact = is_disputed(length) && self.rest.get(length) != Some(&0);
         let back_bytes = back_length_bytes(length) - usize::from(is_compact);
         let back = self.rest.get(length..length + back_bytes).ok_or(CUT)?;
-        let told = back.iter().fold(0usize, |sum, byte| sum << 7 | (byte & 0x7f) as usize);
-        if told != length {
+        let reported = back.iter().fold(0usize, |sum, byte| sum << 7 | (byte & 0x7f) as usize);
+        if reported != length {
             return Err(Damaged("an entry's length does not match"));
         }
         self.rest = self.rest.get(length + back_bytes..).ok_or(CUT)?;

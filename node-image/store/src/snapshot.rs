@@ -387,7 +387,7 @@ impl Store {
         let Some(cut) = self.cuts.running.get_mut(place) else { return SnapshotProgress::Done };
         cut.drain_side(&mut budget, reader);
         cut.scan_orphans(&mut budget, reader);
-        cut.spent.drain(..).for_each(|table| self.graveyard.bury_table(table));
+        cut.spent.drain(..).for_each(|table| self.lazy_free.queue_table(table));
         if !cut.walked {
             cut.walk(&self.dbs, &mut self.cuts.loans, &mut budget, reader);
         }
@@ -438,7 +438,7 @@ impl Store {
         let Some(place) = running.iter().position(|cut| cut.id == id) else { return };
         // The flushed tables that it kept alive are freed lazily.
         for orphan in running.swap_remove(place).orphans {
-            self.graveyard.bury_table(orphan.table);
+            self.lazy_free.queue_table(orphan.table);
         }
     }
 

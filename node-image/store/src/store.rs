@@ -100,7 +100,7 @@ pub struct Store {
     expired: Vec<Expired>,
     expired_total: u64,
     expire_cursor: expire::Cursor,
-    pub(crate) graveyard: LazyFreeQueue,
+    pub(crate) lazy_free: LazyFreeQueue,
     hand: evict::ClockHand,
     pool: evict::Pool,
     known: LocationCache,
@@ -127,7 +127,7 @@ impl Store {
             expired: Vec::new(),
             expired_total: 0,
             expire_cursor: expire::Cursor::default(),
-            graveyard: LazyFreeQueue::default(),
+            lazy_free: LazyFreeQueue::default(),
             hand: evict::ClockHand::default(),
             pool: evict::Pool::default(),
             known: LocationCache::new(config),
@@ -355,7 +355,7 @@ impl Store {
             if let Some(replaced) = target.replace(place.slot, place.hash, at, fresh, deadline_ms) {
                 self.entry_bytes = self.entry_bytes + replaced.after - replaced.before;
                 if let Some(old) = replaced.value {
-                    self.graveyard.bury_value(old);
+                    self.lazy_free.queue_value(old);
                 }
             }
             return;
@@ -392,7 +392,7 @@ impl Store {
     pub fn remove(&mut self, db: usize, key: &[u8], now_ms: i64) -> bool {
         match self.take(db, key, now_ms) {
             Some((value, _)) => {
-                self.graveyard.bury_value(value);
+                self.lazy_free.queue_value(value);
                 true
             }
             None => false,

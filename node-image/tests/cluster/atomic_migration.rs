@@ -13,7 +13,7 @@ use holdfast_wire::resp::{Value, request};
 use holdfast_wire::slot::key_slot;
 
 use crate::client::{ClusterClient, Connection, text};
-use crate::nodes::{Cluster, PATIENCE, until};
+use crate::nodes::{Cluster, TIMEOUT, until};
 
 /// Slots of the first node that move.
 pub const MOVING: u16 = 2000;
@@ -170,7 +170,7 @@ fn slots_move_under_the_highest_write_rate_and_nothing_is_lost_or_counted_twice(
     }
     let counts = writers.iter().flat_map(|writer| &writer.counts);
     for (key, count) in filling.iter().zip(counts) {
-        let found = client.call(&["GET", key], PATIENCE).unwrap();
+        let found = client.call(&["GET", key], TIMEOUT).unwrap();
         assert_eq!(text(&found), count.to_string(), "{key}");
     }
     assert_eq!(cluster.nodes[0].state().slots, [(MOVING, 5460)]);
@@ -305,7 +305,7 @@ fn deaths(is_loaded: bool) {
     let keys = keys_below(MOVING, 400);
     let mut client = ClusterClient::new(&ports);
     for key in &keys {
-        client.call(&["RPUSH", key, "first"], PATIENCE).unwrap();
+        client.call(&["RPUSH", key, "first"], TIMEOUT).unwrap();
     }
     let stop = Arc::new(AtomicBool::new(!is_loaded));
     let pusher = push(ports.clone(), keys.clone(), Arc::clone(&stop));
@@ -329,7 +329,7 @@ fn deaths(is_loaded: bool) {
     let acknowledged = pusher.join().unwrap();
     let mut client = ClusterClient::new(&ports);
     for key in &keys {
-        let found = client.call(&["LRANGE", key, "0", "-1"], PATIENCE).unwrap();
+        let found = client.call(&["LRANGE", key, "0", "-1"], TIMEOUT).unwrap();
         let Value::Array(found) = found else { panic!("{key}: {found:?}") };
         let found: Vec<String> = found.iter().map(text).collect();
         let distinct: HashSet<&String> = found.iter().collect();
@@ -357,7 +357,7 @@ fn push(
                 break;
             }
             let (key, id) = (&keys[n % keys.len()], n.to_string());
-            match client.call(&["RPUSH", key, &id], PATIENCE) {
+            match client.call(&["RPUSH", key, &id], TIMEOUT) {
                 Ok(Value::Integer(_)) => acknowledged.entry(key.clone()).or_default().push(id),
                 Ok(other) => panic!("{other:?}"),
                 // Nobody knows what became of it.
@@ -394,7 +394,7 @@ fn a_target_that_dies_right_after_the_hand_over_has_a_replica_that_has_everythin
     let mut client = ClusterClient::new(&ports);
     for key in &keys {
         let found =
-            until("a replica has taken over", || client.call(&["STRLEN", key], PATIENCE).ok());
+            until("a replica has taken over", || client.call(&["STRLEN", key], TIMEOUT).ok());
         assert_eq!(text(&found), "500", "{key}");
     }
 }

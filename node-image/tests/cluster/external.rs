@@ -3,41 +3,41 @@
 use holdfast_wire::slot::key_slot;
 
 use crate::client::{ClusterClient, Connection, text};
-use crate::nodes::{Cluster, PATIENCE, free_port, until};
+use crate::nodes::{Cluster, TIMEOUT, free_port, until};
 
 /// A client that came in by the outer door is sent to other outer doors, whatever it asks; one that
 /// came in by the inner one sees nothing of them.
 #[test]
 fn who_came_from_outside_is_sent_on_to_addresses_outside() {
     let cluster = Cluster::create(3, 0, &[]);
-    let doors: Vec<u16> = cluster.nodes.iter().map(|_| free_port()).collect();
-    for (node, door) in cluster.nodes.iter().zip(&doors) {
+    let listeners: Vec<u16> = cluster.nodes.iter().map(|_| free_port()).collect();
+    for (node, door) in cluster.nodes.iter().zip(&listeners) {
         assert_eq!(
             node.control().text(&format!("HOLDFAST EXTERNAL localhost:{door} {door}")),
             "OK"
         );
     }
-    let (first, door) = (&cluster.nodes[0], doors[0]);
+    let (first, door) = (&cluster.nodes[0], listeners[0]);
     let ask = |port: u16, line: &str| Connection::open(port).unwrap().text(line);
     until("every outer address is known", || {
         let slots = ask(door, "CLUSTER SLOTS");
-        doors.iter().all(|door| slots.contains(&format!("localhost, {door}"))).then_some(())
+        listeners.iter().all(|door| slots.contains(&format!("localhost, {door}"))).then_some(())
     });
     // "foo" lies at the third node.
     let slot = key_slot(b"foo");
-    assert!(ask(door, "GET foo").contains(&format!("MOVED {slot} localhost:{}", doors[2])));
-    assert!(ask(door, "CLUSTER NODES").contains(&format!("localhost:{}@", doors[2])));
-    assert!(ask(door, "CLUSTER SHARDS").contains(&format!("port, {}", doors[2])));
+    assert!(ask(door, "GET foo").contains(&format!("MOVED {slot} localhost:{}", listeners[2])));
+    assert!(ask(door, "CLUSTER NODES").contains(&format!("localhost:{}@", listeners[2])));
+    assert!(ask(door, "CLUSTER SHARDS").contains(&format!("port, {}", listeners[2])));
     let inside = cluster.nodes[2].port;
     assert!(first.ask("GET foo").contains(&format!("MOVED {slot} 127.0.0.1:{inside}")));
     for view in ["CLUSTER SLOTS", "CLUSTER NODES", "CLUSTER SHARDS"] {
         assert!(!first.ask(view).contains("localhost"), "{view}");
     }
-    let mut client = ClusterClient::new(&doors);
+    let mut client = ClusterClient::new(&listeners);
     for n in 0..50 {
         let key = format!("key:{n}");
-        client.call(&["SET", &key, "1"], PATIENCE).unwrap();
-        assert_eq!(text(&client.call(&["GET", &key], PATIENCE).unwrap()), "1");
+        client.call(&["SET", &key, "1"], TIMEOUT).unwrap();
+        assert_eq!(text(&client.call(&["GET", &key], TIMEOUT).unwrap()), "1");
     }
     // An address that is taken back is told to nobody any more.
     assert_eq!(cluster.nodes[2].control().text("HOLDFAST EXTERNAL -"), "OK");

@@ -45,10 +45,10 @@ fn a_killed_primary_is_replaced_by_its_replica_with_every_key() {
     write(&mut client, 0, 600);
     wait_replicated(&cluster);
     let dead = cluster.nodes[0].id();
-    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == dead).unwrap();
+    let successor = cluster.nodes.iter().position(|n| n.state().primary_id == dead).unwrap();
     cluster.nodes[0].kill();
     until("the replica is promoted", || {
-        cluster.nodes[heir].ask("ROLE").starts_with("[master").then_some(())
+        cluster.nodes[successor].ask("ROLE").starts_with("[master").then_some(())
     });
     let mut client = ClusterClient::new(&ports[1..]);
     write(&mut client, 600, 700);
@@ -56,10 +56,10 @@ fn a_killed_primary_is_replaced_by_its_replica_with_every_key() {
 
     // The dead one comes back, empty, and follows its heir.
     cluster.nodes[0].restart();
-    let heir_id = cluster.nodes[heir].id();
+    let successor_id = cluster.nodes[successor].id();
     until("the old primary follows the new one", || {
         let state = cluster.nodes[0].state();
-        (state.primary_id == heir_id && state.link_up).then_some(())
+        (state.primary_id == successor_id && state.link_up).then_some(())
     });
     cluster.wait_ok();
     assert_eq!(missing(&mut client, 700), Vec::<usize>::new());
@@ -71,10 +71,10 @@ fn a_failover_by_hand_loses_nothing_and_swaps_the_roles() {
     let mut client = ClusterClient::new(&cluster.ports());
     write(&mut client, 0, 300);
     let primary = cluster.nodes[1].id();
-    let heir = cluster.nodes.iter().find(|n| n.state().primary_id == primary).unwrap();
-    assert_eq!(heir.ask("CLUSTER FAILOVER"), "OK");
+    let successor = cluster.nodes.iter().find(|n| n.state().primary_id == primary).unwrap();
+    assert_eq!(successor.ask("CLUSTER FAILOVER"), "OK");
     until("the roles are swapped", || {
-        (cluster.nodes[1].state().primary_id == heir.id()).then_some(())
+        (cluster.nodes[1].state().primary_id == successor.id()).then_some(())
     });
     write(&mut client, 300, 400);
     assert_eq!(missing(&mut client, 400), Vec::<usize>::new());
@@ -90,9 +90,9 @@ fn what_a_disk_holds_of_another_shard_is_no_copy() {
     wait_replicated(&cluster);
     let ids: Vec<String> = cluster.nodes.iter().map(Server::id).collect();
     let replica_of = |of: usize| cluster.nodes.iter().position(|n| n.state().primary_id == ids[of]);
-    let (recruit, heir, loyal) = (replica_of(0), replica_of(1), replica_of(2));
-    let (recruit, heir, loyal) = (recruit.unwrap(), heir.unwrap(), loyal.unwrap());
-    for lost in [heir, 1, loyal, 2] {
+    let (recruit, successor, loyal) = (replica_of(0), replica_of(1), replica_of(2));
+    let (recruit, successor, loyal) = (recruit.unwrap(), successor.unwrap(), loyal.unwrap());
+    for lost in [successor, 1, loyal, 2] {
         cluster.nodes[lost].kill();
     }
     assert_eq!(cluster.nodes[recruit].ask(&format!("CLUSTER REPLICATE {}", ids[1])), "OK");
@@ -116,31 +116,33 @@ fn a_primary_that_dies_before_its_file_holds_the_data_does_not_bring_older_data_
     write(&mut client, 0, 100);
     wait_replicated(&cluster);
     let ids: Vec<String> = cluster.nodes[..2].iter().map(Server::id).collect();
-    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == ids[0]).unwrap();
+    let successor = cluster.nodes.iter().position(|n| n.state().primary_id == ids[0]).unwrap();
     let says = |at: usize, fact: &str| cluster.nodes[at].ask("INFO").contains(fact);
     // It gets everything anew from each, and has a file of the first one's.
     for (id, delay) in [(&ids[1], "0"), (&ids[0], "10000000")] {
-        cluster.nodes[heir].ask(&format!("CONFIG SET rdb-key-save-delay {delay}"));
-        assert_eq!(cluster.nodes[heir].ask(&format!("CLUSTER REPLICATE {id}")), "OK");
-        until("it has everything", || cluster.nodes[heir].state().link_up.then_some(()));
+        cluster.nodes[successor].ask(&format!("CONFIG SET rdb-key-save-delay {delay}"));
+        assert_eq!(cluster.nodes[successor].ask(&format!("CLUSTER REPLICATE {id}")), "OK");
+        until("it has everything", || cluster.nodes[successor].state().link_up.then_some(()));
         let writes = format!("aof_rewrite_in_progress:{}", u8::from(delay != "0"));
         // The operator hands nothing over to it meanwhile.
-        let tells = || cluster.nodes[heir].state().owes_file == (delay != "0");
-        until(&writes, || (says(heir, &writes) && tells()).then_some(()));
+        let tells = || cluster.nodes[successor].state().owes_file == (delay != "0");
+        until(&writes, || (says(successor, &writes) && tells()).then_some(()));
     }
     until("it takes over", || {
-        let _ = cluster.nodes[heir].ask("CLUSTER FAILOVER");
-        (cluster.nodes[heir].state().role == NodeRole::Primary).then_some(())
+        let _ = cluster.nodes[successor].ask("CLUSTER FAILOVER");
+        (cluster.nodes[successor].state().role == NodeRole::Primary).then_some(())
     });
     until("it is followed", || says(0, "master_link_status:up").then_some(()));
-    for at in [heir, 0] {
+    for at in [successor, 0] {
         cluster.nodes[at].kill();
     }
-    cluster.nodes[heir].restart();
-    until("it knows", || (cluster.nodes[heir].state().boot == BootState::Lame).then_some(()));
-    cluster.nodes[heir].kill();
-    cluster.nodes[heir].restart();
-    until("it still does", || (cluster.nodes[heir].state().boot == BootState::Lame).then_some(()));
+    cluster.nodes[successor].restart();
+    until("it knows", || (cluster.nodes[successor].state().boot == BootState::Lame).then_some(()));
+    cluster.nodes[successor].kill();
+    cluster.nodes[successor].restart();
+    until("it still does", || {
+        (cluster.nodes[successor].state().boot == BootState::Lame).then_some(())
+    });
     cluster.nodes[0].restart();
     // On a slow machine it has been elected by now.
     let said = cluster.nodes[0].ask("CLUSTER FAILOVER TAKEOVER");

@@ -47,8 +47,8 @@ fn the_target_gets_the_libraries_that_it_lacks_and_keeps_its_own() {
 
 #[test]
 fn libraries_that_change_during_a_move_reach_the_target_and_its_replica() {
-    let patient = ["--cluster-node-timeout", "60000"];
-    let cluster = Cluster::create(3, 1, &[EXTRA, &patient[..]].concat());
+    let long_timeout = ["--cluster-node-timeout", "60000"];
+    let cluster = Cluster::create(3, 1, &[EXTRA, &long_timeout[..]].concat());
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[2]);
     let id = target.id();
     let replica = cluster.nodes.iter().find(|node| node.state().primary_id == id).unwrap();

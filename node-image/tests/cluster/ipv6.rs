@@ -5,7 +5,7 @@ use std::path::Path;
 
 use holdfast_testkit::{Connection, Server, field, free_port};
 
-use crate::nodes::{PATIENCE, until};
+use crate::nodes::{TIMEOUT, until};
 
 struct Node {
     server: Server,
@@ -31,7 +31,7 @@ impl Node {
     /// The reply, or an empty text if the node does not listen.
     fn ask(&self, line: &str) -> String {
         let socket = TcpStream::connect((Ipv6Addr::LOCALHOST, self.server.port));
-        let connection = socket.and_then(|socket| Connection::over(socket, PATIENCE));
+        let connection = socket.and_then(|socket| Connection::over(socket, TIMEOUT));
         connection.map(|mut connection| connection.text(line)).unwrap_or_default()
     }
 

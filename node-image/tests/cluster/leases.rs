@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_wire::resp::request;
 
-use super::nodes::{Cluster, PATIENCE, until};
+use super::nodes::{Cluster, TIMEOUT, until};
 
 /// A key of the first third of the slots.
 const KEY: &str = "{bar}key";
@@ -80,7 +80,7 @@ fn a_primary_that_was_replaced_within_a_turn_does_not_acknowledge_what_it_wrote_
     ];
     let mut client = std::net::TcpStream::connect(("127.0.0.1", first.port)).unwrap();
     client.write_all(&requests.concat()).unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut heard = Vec::new();
     // The connection may end by a reset.
     let _ = client.read_to_end(&mut heard);
@@ -93,8 +93,8 @@ fn a_primary_that_was_replaced_within_a_turn_does_not_acknowledge_what_it_wrote_
 #[test]
 fn what_the_disk_has_late_is_not_acknowledged_without_leave() {
     let durable = ["--appendonly", "yes", "--appendfsync", "always"];
-    let patient = ["--cluster-node-timeout", "20000", "--enable-debug-command", "yes"];
-    let options = [durable, patient].concat();
+    let long_timeout = ["--cluster-node-timeout", "20000", "--enable-debug-command", "yes"];
+    let options = [durable, long_timeout].concat();
     let cluster = Cluster::create(3, 0, &options);
     let [first, others @ ..] = &cluster.nodes[..] else { unreachable!() };
     until("leases are held", || (first.info("holdfast_lease") == "held").then_some(()));

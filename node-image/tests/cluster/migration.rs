@@ -12,7 +12,7 @@ use holdfast_wire::slot::key_slot;
 use holdfast_wire::state::NodeRole;
 
 use crate::client::{ClusterClient, text};
-use crate::nodes::{Cluster, PATIENCE, redis_cli, until};
+use crate::nodes::{Cluster, TIMEOUT, redis_cli, until};
 
 const LISTS: usize = 200;
 
@@ -34,7 +34,7 @@ pub(crate) fn writer(
                 break;
             }
             let (key, id) = (format!("list:{}", n % LISTS), n.to_string());
-            let reply = client.call(&[push, &[&key, &id]].concat(), PATIENCE).unwrap();
+            let reply = client.call(&[push, &[&key, &id]].concat(), TIMEOUT).unwrap();
             let ids = acknowledged.entry(key.clone()).or_default();
             ids.push(id);
             assert_eq!(text(&reply), ids.len().to_string(), "the place in {key}");
@@ -46,7 +46,7 @@ pub(crate) fn writer(
 pub(crate) fn check(ports: &[u16], acknowledged: &BTreeMap<String, Vec<String>>) {
     let mut client = ClusterClient::new(ports);
     for (key, ids) in acknowledged {
-        let found = client.call(&["LRANGE", key, "0", "-1"], PATIENCE).unwrap();
+        let found = client.call(&["LRANGE", key, "0", "-1"], TIMEOUT).unwrap();
         assert_eq!(text(&found), format!("[{}]", ids.join(", ")), "{key}");
     }
 }
@@ -116,7 +116,7 @@ fn a_job_cut_off_by_the_death_of_its_source_is_begun_again_and_ends_well() {
     let mut client = ClusterClient::new(&ports);
     let value = "v".repeat(4096);
     for n in 0..3000 {
-        let reply = client.call(&["SET", &format!("key:{n}"), &value], PATIENCE).unwrap();
+        let reply = client.call(&["SET", &format!("key:{n}"), &value], TIMEOUT).unwrap();
         assert_eq!(text(&reply), "OK");
     }
     let target = cluster.nodes[2].id();
@@ -132,7 +132,7 @@ fn a_job_cut_off_by_the_death_of_its_source_is_begun_again_and_ends_well() {
     assert_eq!(sizes, 3000, "every key is somewhere, and only once");
     let mut client = ClusterClient::new(&ports);
     for n in 0..3000 {
-        let reply = client.call(&["STRLEN", &format!("key:{n}")], PATIENCE).unwrap();
+        let reply = client.call(&["STRLEN", &format!("key:{n}")], TIMEOUT).unwrap();
         assert_eq!(text(&reply), "4096");
     }
     assert_eq!(cluster.nodes[0].state().slots, []);
@@ -147,7 +147,7 @@ fn a_key_deleted_after_its_copy_was_sent_into_silence_stays_deleted() {
     let mut client = ClusterClient::new(&cluster.ports());
     let value = "v".repeat(4096);
     for n in 0..3000 {
-        let reply = client.call(&["SET", &format!("key:{n}"), &value], PATIENCE).unwrap();
+        let reply = client.call(&["SET", &format!("key:{n}"), &value], TIMEOUT).unwrap();
         assert_eq!(text(&reply), "OK");
     }
     let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 5460 NODE {}", target.id());
@@ -181,7 +181,7 @@ fn listed(cluster: &Cluster, node: usize, field: &str) -> Option<String> {
 }
 
 #[test]
-fn both_sides_list_a_job_by_the_same_name_and_tell_how_it_ended() {
+fn both_sides_list_a_job_by_the_same_name_and_report_how_it_ended() {
     let cluster = Cluster::create(3, 0, &["--enable-debug-command", "yes"]);
     let target = cluster.nodes[2].id();
     let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 99 NODE {target}");
@@ -352,15 +352,15 @@ impl SlowTarget {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let (say_taken, taken) = std::sync::mpsc::channel();
-        let (answer, told) = std::sync::mpsc::channel();
+        let (answer, reported) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let _ = stream.read(&mut [0; 4096]).unwrap();
             say_taken.send(()).unwrap();
-            told.recv().unwrap();
+            reported.recv().unwrap();
             stream.write_all(b"+OK\r\n").unwrap();
             // Open until the test is over.
-            let _ = told.recv();
+            let _ = reported.recv();
         });
         Self { port, taken, answer }
     }

@@ -6,7 +6,7 @@ use holdfast_wire::resp::Value;
 
 use crate::atomic_migration::{EXTRA, MOVING, job, keys_below, order, pour, wait_job, words};
 use crate::client::{ClusterClient, Connection, text};
-use crate::nodes::{Cluster, PATIENCE, Server, until};
+use crate::nodes::{Cluster, Server, TIMEOUT, until};
 
 /// Place of the replica of that node.
 fn replica_of(cluster: &Cluster, node: usize) -> usize {
@@ -28,7 +28,7 @@ fn check(cluster: &Cluster, keys: &[String]) {
     let ports: Vec<u16> = cluster.nodes[1..].iter().map(|node| node.port).collect();
     let mut client = ClusterClient::new(&ports);
     for key in keys {
-        let found: Value = client.call(&["GET", key], PATIENCE).unwrap();
+        let found: Value = client.call(&["GET", key], TIMEOUT).unwrap();
         assert_eq!(text(&found), "value", "{key}");
     }
 }
@@ -36,7 +36,7 @@ fn check(cluster: &Cluster, keys: &[String]) {
 #[test]
 fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slots_to_the_target() {
     let (mut cluster, keys) = five_shards();
-    let heir = replica_of(&cluster, 0);
+    let successor = replica_of(&cluster, 0);
     assert_eq!(cluster.nodes[2].ask("DEBUG MIGRATION-HOLD 4"), "OK");
     order(&cluster, 0, 2);
     until("the target claims", || {
@@ -45,18 +45,18 @@ fn a_source_that_dies_for_good_while_the_claim_waits_for_the_disk_leaves_the_slo
     cluster.nodes[0].kill();
     // The claim is on the disk after five seconds; an election takes one.
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(cluster.nodes[heir].state().slots, [], "it may not know whose the slots are");
+    assert_eq!(cluster.nodes[successor].state().slots, [], "it may not know whose the slots are");
     until("the target has them", || {
         let slots = cluster.nodes[2].state().slots;
         slots.contains(&(0, MOVING - 1)).then_some(())
     });
     until("the others have the successor", || {
-        (cluster.nodes[heir].state().slots == [(MOVING, 3276)]).then_some(())
+        (cluster.nodes[successor].state().slots == [(MOVING, 3276)]).then_some(())
     });
     check(&cluster, &keys);
     // The story: the dead source could not tell it to delete them, and they stayed for good.
     until("the successor has deleted what has moved", || {
-        cluster.nodes[heir].log().contains("keys of slots that belong to other").then_some(())
+        cluster.nodes[successor].log().contains("keys of slots that belong to other").then_some(())
     });
 }
 
@@ -75,7 +75,7 @@ fn a_target_that_is_busy_keeps_nobody_from_taking_a_dead_sources_place() {
 /// Has a node run a script that does not end by itself.
 fn keep_busy(node: &Server) {
     assert_eq!(node.ask("CONFIG SET busy-reply-threshold 50"), "OK");
-    let mut looping = Connection::open_for(node.port, PATIENCE).unwrap();
+    let mut looping = Connection::open_for(node.port, TIMEOUT).unwrap();
     std::thread::spawn(move || looping.request(&["EVAL", "while true do end", "0"]));
     until("it is busy", || node.ask("PING").starts_with("-BUSY").then_some(()));
 }
@@ -97,7 +97,7 @@ fn wait_bound(source: &Server) {
 
 fn dies_before_the_claim(is_busy: bool) {
     let (mut cluster, keys) = five_shards();
-    let heir = replica_of(&cluster, 0);
+    let successor = replica_of(&cluster, 0);
     assert_eq!(cluster.nodes[2].ask("DEBUG MIGRATION-HOLD 3"), "OK");
     order(&cluster, 0, 2);
     wait_bound(&cluster.nodes[0]);
@@ -106,19 +106,19 @@ fn dies_before_the_claim(is_busy: bool) {
     }
     cluster.nodes[0].kill();
     until("the successor has all", || {
-        (cluster.nodes[heir].state().slots == [(0, 3276)]).then_some(())
+        (cluster.nodes[successor].state().slots == [(0, 3276)]).then_some(())
     });
     if is_busy {
         assert_eq!(cluster.nodes[2].ask("SCRIPT KILL"), "OK");
     }
-    assert!(cluster.nodes[heir].log().contains("will not claim slots"), "it has asked");
+    assert!(cluster.nodes[successor].log().contains("will not claim slots"), "it has asked");
     check(&cluster, &keys);
 }
 
 #[test]
 fn slots_stay_where_they_are_until_the_replicas_of_both_sides_keep_up() {
-    let patient = ["--cluster-node-timeout", "60000"];
-    let cluster = Cluster::create(3, 1, &[EXTRA, &patient[..]].concat());
+    let long_timeout = ["--cluster-node-timeout", "60000"];
+    let cluster = Cluster::create(3, 1, &[EXTRA, &long_timeout[..]].concat());
     let sets = keys_below(MOVING, 500).into_iter().map(|key| words(&format!("SET {key} value")));
     pour(cluster.nodes[0].port, &sets.collect::<Vec<_>>());
     // There and back again: once it is the target's replica that lags, once the source's.

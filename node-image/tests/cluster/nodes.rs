@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-pub(crate) use holdfast_testkit::{TIMEOUT as PATIENCE, free_port, until};
+pub(crate) use holdfast_testkit::{TIMEOUT, free_port, until};
 use holdfast_testkit::{eventually, field, programs};
 
 use super::client::{Connection, connect};

@@ -84,7 +84,7 @@ fn frame(announced: u32, len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_stranger_on_the_bus_gets_little_memory_and_little_time() {
+fn an_unknown_peer_on_the_bus_gets_little_memory_and_little_time() {
     let root = tempfile::tempdir().unwrap();
     let node = Server::node(root.path(), &[]);
     let long = frame(32 << 20, 100_000);
@@ -97,7 +97,7 @@ fn a_stranger_on_the_bus_gets_little_memory_and_little_time() {
 }
 
 #[test]
-fn a_member_may_send_frames_that_a_stranger_may_not() {
+fn a_member_may_send_frames_that_an_unknown_peer_may_not() {
     let cluster = Cluster::create(3, 0, &[]);
     let mut reader = cluster.nodes[1].open();
     reader.text("SUBSCRIBE news");

@@ -24,7 +24,7 @@ fn status_of(port: u16, path: &str) -> String {
 }
 
 #[test]
-fn a_fencing_token_is_refused_by_the_next_life_of_a_node_that_saw_a_higher_one() {
+fn a_fencing_token_is_refused_by_the_next_incarnation_of_a_node_that_saw_a_higher_one() {
     let root = tempfile::tempdir().unwrap();
     let mut node = Server::node(root.path(), &[]);
     assert_eq!(node.control().text("HOLDFAST FENCE 7"), "OK");
@@ -72,7 +72,7 @@ fn a_fencing_token_that_cannot_be_written_is_not_granted() {
 }
 
 #[test]
-fn a_migration_that_the_end_of_the_source_cut_off_leaves_the_slot_served_and_can_be_ordered_anew() {
+fn a_migration_whose_source_exits_leaves_the_slot_served_and_can_be_started_again() {
     let mut cluster = Cluster::create(3, 0, &["--enable-debug-command", "yes"]);
     let target = cluster.nodes[1].id();
     let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5 5 NODE {target}");

@@ -5,16 +5,14 @@ use std::collections::BTreeSet;
 use holdfast_wire::resp::Value;
 
 use crate::client::{ClusterClient, text};
-use crate::nodes::{Cluster, PATIENCE};
+use crate::nodes::{Cluster, TIMEOUT};
 
 /// Walks the whole cluster as a client does that knows nothing but how to route a key.
 fn walk(client: &mut ClusterClient, options: &[&str]) -> Vec<String> {
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     loop {
         let words = [&["CLUSTERSCAN", cursor.as_str()], options].concat();
-        let Value::Array(reply) = client.call(&words, PATIENCE).unwrap() else {
-            panic!("no reply")
-        };
+        let Value::Array(reply) = client.call(&words, TIMEOUT).unwrap() else { panic!("no reply") };
         let Value::Array(keys) = &reply[1] else { panic!("no keys") };
         found.extend(keys.iter().map(text));
         cursor = text(&reply[0]);
@@ -30,7 +28,7 @@ fn a_walk_over_the_cluster_finds_every_key_at_its_node() {
     let mut client = ClusterClient::new(&cluster.ports());
     let keys: BTreeSet<String> = (0..500).map(|n| format!("key:{n}")).collect();
     for key in &keys {
-        client.call(&["SET", key, "1"], PATIENCE).unwrap();
+        client.call(&["SET", key, "1"], TIMEOUT).unwrap();
     }
     for count in ["1", "10", "1000"] {
         let found = walk(&mut client, &["COUNT", count]);
@@ -40,7 +38,7 @@ fn a_walk_over_the_cluster_finds_every_key_at_its_node() {
     assert_eq!(walk(&mut client, &["MATCH", "key:77"]), ["key:77"]);
     // "foo" lies in slot 12182, at the third node.
     let foo: Vec<String> = (0..9).map(|n| format!("{{foo}}{n}")).collect();
-    foo.iter().for_each(|key| drop(client.call(&["SET", key, "1"], PATIENCE).unwrap()));
+    foo.iter().for_each(|key| drop(client.call(&["SET", key, "1"], TIMEOUT).unwrap()));
     let mut found = walk(&mut client, &["SLOT", "12182", "COUNT", "2"]);
     found.sort();
     assert_eq!(found, foo);

@@ -13,10 +13,10 @@ fn a_former_primary_with_an_old_nodes_conf_takes_no_write_and_follows_its_succes
     assert_eq!(cluster.nodes[0].ask("SET b old"), "OK");
     assert_eq!(cluster.nodes[0].ask("CLUSTER SAVECONFIG"), "OK");
     let old = fs::read(&path).unwrap();
-    let heir = (3..6).find(|node| cluster.nodes[*node].state().primary_id == id).unwrap();
+    let successor = (3..6).find(|node| cluster.nodes[*node].state().primary_id == id).unwrap();
     until("the replica leads", || {
-        cluster.nodes[heir].ask("CLUSTER FAILOVER");
-        (cluster.nodes[heir].ask("SET b new") == "OK").then_some(())
+        cluster.nodes[successor].ask("CLUSTER FAILOVER");
+        (cluster.nodes[successor].ask("SET b new") == "OK").then_some(())
     });
     cluster.nodes[0].kill();
     fs::write(&path, old).unwrap();
@@ -27,7 +27,7 @@ fn a_former_primary_with_an_old_nodes_conf_takes_no_write_and_follows_its_succes
         let state = cluster.nodes[0].state();
         (state.role == NodeRole::Replica && state.link_up).then_some(())
     });
-    assert_eq!(cluster.nodes[heir].ask("GET b"), "new");
+    assert_eq!(cluster.nodes[successor].ask("GET b"), "new");
 }
 
 #[test]

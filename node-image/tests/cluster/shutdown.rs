@@ -6,15 +6,18 @@ use crate::client::Writer;
 use crate::nodes::{Cluster, Server, until};
 
 #[test]
-fn a_primary_that_is_told_to_end_hands_over_first_and_no_acknowledged_write_is_lost() {
+fn a_primary_that_is_asked_to_exit_hands_over_first_and_no_acknowledged_write_is_lost() {
     let mut cluster = Cluster::create(3, 1, &[]);
     let leaving = cluster.nodes[0].id();
-    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
+    let successor = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
     let writer = Writer::start(&cluster.ports());
     std::thread::sleep(Duration::from_millis(300));
     let (code, _) = cluster.nodes[0].terminate();
     assert_eq!(code, Some(0), "{}", cluster.nodes[0].log());
-    assert!(cluster.nodes[heir].ask("ROLE").starts_with("[master"), "handed over before the end");
+    assert!(
+        cluster.nodes[successor].ask("ROLE").starts_with("[master"),
+        "handed over before the end"
+    );
     writer.finish(&cluster.ports()[1..]);
 }
 
@@ -31,16 +34,16 @@ fn a_node_without_slots_ends_at_once() {
 fn a_second_signal_ends_a_node_whose_hand_over_does_not_come_to_an_end() {
     let mut cluster = Cluster::create(3, 1, &[]);
     let leaving = cluster.nodes[0].id();
-    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
-    let heir_id = cluster.nodes[heir].id();
-    cluster.nodes[heir].kill();
+    let successor = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
+    let successor_id = cluster.nodes[successor].id();
+    cluster.nodes[successor].kill();
     let (code, took) = cluster.nodes[0].terminate();
     // Nobody is left who could take over: the end must not wait for ever.
     assert!(code.is_some() && took < Duration::from_secs(12), "{code:?} after {took:?}");
     until("the others miss both", || {
         let peers = cluster.nodes[1].state().peers;
         let gone = |id: &str| peers.iter().any(|p| p.node_id == id && (p.fail || p.pfail));
-        (gone(&leaving) && gone(&heir_id)).then_some(())
+        (gone(&leaving) && gone(&successor_id)).then_some(())
     });
 }
 
@@ -51,26 +54,31 @@ fn a_replica_that_has_closed_its_file_is_not_handed_over_to() {
     let mut cluster =
         Cluster::create(3, 1, &["--appendonly", "yes", "--enable-debug-command", "yes"]);
     let leaving = cluster.nodes[0].id();
-    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
+    let successor = cluster.nodes.iter().position(|n| n.state().primary_id == leaving).unwrap();
     assert_eq!(cluster.nodes[0].ask("SET b early"), "OK");
-    let has_file = || cluster.nodes[heir].ask("INFO").contains("aof_rewrite_in_progress:0");
-    until("the replica has it", || (cluster.nodes[heir].state().keys == 1).then_some(()));
+    let has_file = || cluster.nodes[successor].ask("INFO").contains("aof_rewrite_in_progress:0");
+    until("the replica has it", || (cluster.nodes[successor].state().keys == 1).then_some(()));
     until("its file is whole", || has_file().then_some(()));
     // Its disk keeps it for long enough to be elected.
-    assert_eq!(cluster.nodes[heir].ask("DEBUG AOF-FLUSH-SLEEP 2000000"), "OK");
+    assert_eq!(cluster.nodes[successor].ask("DEBUG AOF-FLUSH-SLEEP 2000000"), "OK");
     assert_eq!(cluster.nodes[0].ask("SET b later"), "OK");
-    cluster.nodes[heir].signal("TERM");
-    until("it is about to end", || cluster.nodes[heir].log().contains("shutdown").then_some(()));
+    cluster.nodes[successor].signal("TERM");
+    until("it is about to end", || {
+        cluster.nodes[successor].log().contains("shutdown").then_some(())
+    });
     // Clients wait for its disk; the control port does not.
-    let has_closed = || cluster.nodes[heir].state().has_copy == Some(false);
+    let has_closed = || cluster.nodes[successor].state().has_copy == Some(false);
     until("it has closed its file", || has_closed().then_some(()));
     assert_eq!(cluster.nodes[0].ask("SET b last"), "OK");
     cluster.nodes[0].terminate();
-    until("the replica has ended", || (!cluster.nodes[heir].is_running()).then_some(()));
-    cluster.nodes[heir].restart();
+    until("the replica has ended", || (!cluster.nodes[successor].is_running()).then_some(()));
+    cluster.nodes[successor].restart();
     cluster.nodes[0].restart();
     let served = until("one of them serves", || {
-        [0, heir].map(|at| cluster.nodes[at].ask("GET b")).into_iter().find(|a| !a.starts_with('-'))
+        [0, successor]
+            .map(|at| cluster.nodes[at].ask("GET b"))
+            .into_iter()
+            .find(|a| !a.starts_with('-'))
     });
     assert_eq!(served, "last");
 }

@@ -33,7 +33,7 @@ fn keys_at(cluster: &Cluster, node: usize) -> u64 {
 }
 
 /// A number of INFO.
-fn told(node: &Server, field: &str) -> u64 {
+fn reported(node: &Server, field: &str) -> u64 {
     let info = node.ask("INFO");
     let value = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
     value.unwrap().parse().unwrap()
@@ -70,11 +70,11 @@ fn a_target_that_persists_by_snapshots_saves_the_keys_that_it_has_imported() {
     let cluster = Cluster::create(3, 0, &["--follow-config-file", "yes", "--save", "3600 1"]);
     let target = &cluster.nodes[2];
     assert_eq!(cluster.nodes[0].ask("SET b 1"), "OK");
-    assert_eq!(told(target, "rdb_saves"), 0);
+    assert_eq!(reported(target, "rdb_saves"), 0);
     order(&cluster, 0, 2);
     wait_job(&cluster, 0);
-    until("the target has saved", || (told(target, "rdb_saves") == 1).then_some(()));
-    assert_eq!((keys_at(&cluster, 2), told(target, "rdb_changes_since_last_save")), (1, 0));
+    until("the target has saved", || (reported(target, "rdb_saves") == 1).then_some(()));
+    assert_eq!((keys_at(&cluster, 2), reported(target, "rdb_changes_since_last_save")), (1, 0));
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn left_behind() -> Cluster {
     until("all is sent", || source.log().contains("all keys sent").then_some(()));
     assert_eq!(source.ask("CONFIG SET holdfast-migration-rate 1"), "OK");
     assert_eq!(source.ask("DEBUG MIGRATION-HOLD 0"), "OK");
-    let has_begun = || told(source, "rdb_changes_since_last_save") > KEYS;
+    let has_begun = || reported(source, "rdb_changes_since_last_save") > KEYS;
     until("the slots have left, and their first keys", || has_begun().then_some(()));
     assert!(source.ask("GET b").starts_with("-MOVED"));
     cluster
@@ -154,7 +154,7 @@ fn left_behind() -> Cluster {
 fn keys_that_have_left_make_room_at_once_when_memory_is_short() {
     let cluster = left_behind();
     let source = &cluster.nodes[0];
-    let limit = told(source, "used_memory") - KEYS * 500;
+    let limit = reported(source, "used_memory") - KEYS * 500;
     assert_eq!(source.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");
     assert_eq!(source.ask("SET bar 1"), "OK");
     assert_eq!(job_state(&cluster, 0).0, "running", "the others keep to the rate");

@@ -72,8 +72,8 @@ fn both_nodes_serve_several_slots_and_databases_as_a_plain_server() {
         assert!(client.text("SELECT 16").starts_with("-ERR"));
         assert!(client.text("CLUSTER SLOTS").contains("cluster support disabled"));
         let info = client.text("INFO");
-        let told = ["redis_mode", "cluster_enabled", "role"].map(|name| field(&info, name));
-        assert_eq!(told, ["standalone", "0", "master"]);
+        let reported = ["redis_mode", "cluster_enabled", "role"].map(|name| field(&info, name));
+        assert_eq!(reported, ["standalone", "0", "master"]);
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use crate::client::{ClusterClient, text};
-use crate::nodes::{Cluster, PATIENCE, Server, free_port, redis_cli, until};
+use crate::nodes::{Cluster, Server, TIMEOUT, free_port, redis_cli, until};
 
 /// A folder with an authority and one certificate that all nodes share.
 pub(crate) fn certificates(folder: &Path) {
@@ -63,7 +63,7 @@ fn a_cluster_forms_replicates_moves_slots_and_fails_over_by_tls_alone() {
     let SecuredCluster { mut cluster, folder } = create(3, 1);
     let mut client = ClusterClient::new(&cluster.ports());
     for n in 0..500 {
-        let reply = client.call(&["SET", &format!("key:{n}"), &n.to_string()], PATIENCE).unwrap();
+        let reply = client.call(&["SET", &format!("key:{n}"), &n.to_string()], TIMEOUT).unwrap();
         assert_eq!(text(&reply), "OK");
     }
     let target = cluster.nodes[2].id();
@@ -76,10 +76,10 @@ fn a_cluster_forms_replicates_moves_slots_and_fails_over_by_tls_alone() {
         (job.state == "success").then_some(())
     });
     let dead = cluster.nodes[0].id();
-    let heir = cluster.nodes.iter().position(|n| n.state().primary_id == dead).unwrap();
+    let successor = cluster.nodes.iter().position(|n| n.state().primary_id == dead).unwrap();
     cluster.nodes[0].kill();
     until("the replica is promoted", || {
-        cluster.nodes[heir].ask("ROLE").starts_with("[master").then_some(())
+        cluster.nodes[successor].ask("ROLE").starts_with("[master").then_some(())
     });
     let mut client = ClusterClient::new(&cluster.ports()[1..]);
     for n in 0..500 {
@@ -150,7 +150,7 @@ fn a_node_of_another_authority_gets_no_word_in() {
 }
 
 #[test]
-fn a_node_tells_which_certificate_it_shows_and_why_not_that_of_its_files() {
+fn a_node_reports_which_certificate_it_shows_and_why_not_that_of_its_files() {
     let SecuredCluster { cluster, folder } = create(3, 0);
     let state = || cluster.nodes[0].state();
     let (first, first_trust) = (state().certificate.unwrap(), state().trust.unwrap());

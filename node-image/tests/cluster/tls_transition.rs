@@ -10,7 +10,7 @@ use holdfast_wire::slot::SlotSet;
 use holdfast_wire::tls_stage::TlsStage::{self, AcceptsTls, OpensTls, Plaintext, Tls};
 
 use crate::client::Writer;
-use crate::nodes::{Cluster, PATIENCE, Server, free_port, until};
+use crate::nodes::{Cluster, Server, TIMEOUT, free_port, until};
 use crate::tls::certificates;
 
 /// The configuration file of one node.
@@ -63,7 +63,7 @@ fn answers_plaintext(node: &Server) -> bool {
         ours: false,
     };
     let mut link = TcpStream::connect(("127.0.0.1", node.bus_port)).unwrap();
-    link.set_read_timeout(Some(PATIENCE)).unwrap();
+    link.set_read_timeout(Some(TIMEOUT)).unwrap();
     link.write_all(&bus::encode(&Packet { header, body: Body::Ping(Heartbeat::default()) }))
         .unwrap();
     let mut signature = [0; 4];

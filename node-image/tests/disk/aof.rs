@@ -222,7 +222,7 @@ fn after_a_failed_fsync_nothing_is_acknowledged_and_the_node_ends() {
 }
 
 #[test]
-fn a_file_that_somebody_deleted_is_written_anew_before_writes_go_on() {
+fn a_file_that_somebody_deleted_is_written_again_before_writes_go_on() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), ALWAYS);
     fill(&server, 0, 100);

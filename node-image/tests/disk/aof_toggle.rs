@@ -19,7 +19,7 @@ fn switched_off(root: &std::path::Path) -> Server {
 }
 
 /// An orderly end, so that nothing is lost but by the switch; the next start keeps a file again.
-fn next_life(server: &mut Server) {
+fn next_incarnation(server: &mut Server) {
     server.terminate();
     server.restart();
 }
@@ -30,7 +30,7 @@ fn a_file_that_misses_a_write_is_not_found_by_the_next_start() {
     let root = tempfile::tempdir().unwrap();
     let mut server = switched_off(root.path());
     assert_eq!(server.ask("SET k new"), "OK");
-    next_life(&mut server);
+    next_incarnation(&mut server);
     until("it refuses", || server.ask("GET k").starts_with("-CLUSTERDOWN").then_some(()));
 }
 
@@ -38,7 +38,7 @@ fn a_file_that_misses_a_write_is_not_found_by_the_next_start() {
 fn a_file_that_misses_nothing_is_found_by_the_next_start() {
     let root = tempfile::tempdir().unwrap();
     let mut server = switched_off(root.path());
-    next_life(&mut server);
+    next_incarnation(&mut server);
     until("it serves", || (server.ask("GET k") == "old").then_some(()));
 }
 
@@ -54,7 +54,7 @@ fn a_file_that_is_switched_off_by_a_restart_still_counts_until_it_misses_a_write
     }
     let with = |server: &mut Server, value: &str| {
         server.add_args(&["--appendonly", value]);
-        next_life(server);
+        next_incarnation(server);
     };
     for value in ["no", "no", "yes", "no"] {
         with(&mut server, value);
@@ -74,10 +74,10 @@ fn a_snapshot_that_is_newer_than_the_file_is_what_the_next_start_begins_with() {
     let mut server = switched_off(root.path());
     assert_eq!(server.ask("SET k new"), "OK");
     assert_eq!(server.ask("SAVE"), "OK");
-    next_life(&mut server);
+    next_incarnation(&mut server);
     until("it serves", || (server.ask("GET k") == "new").then_some(()));
     assert_eq!(server.ask("SET k newest"), "OK");
-    next_life(&mut server);
+    next_incarnation(&mut server);
     until("it serves", || (server.ask("GET k") == "newest").then_some(()));
 }
 
@@ -104,7 +104,7 @@ fn it_saves_at_once_when_it_starts_from_a_file_that_it_shall_not_keep() {
     let mut server = one_node(root.path(), &["--appendonly", "yes", "--follow-config-file", "yes"]);
     assert_eq!(server.ask("SET k old"), "OK");
     server.add_args(&["--appendonly", "no", "--save", "3600 1"]);
-    next_life(&mut server);
+    next_incarnation(&mut server);
     until("it has saved", || (server.info("rdb_saves") == "1").then_some(()));
     until("it serves", || (server.ask("SET other 1") == "OK").then_some(()));
     server.kill();
@@ -155,6 +155,6 @@ fn a_snapshot_that_is_older_than_the_file_takes_nothing_from_it() {
     assert_eq!(server.ask("CONFIG SET appendonly no"), "OK");
     until("the file is closed", || server.info("aof_current_size").is_empty().then_some(()));
     until("it is saved", || (server.info("rdb_saves") == "1").then_some(()));
-    next_life(&mut server);
+    next_incarnation(&mut server);
     until("it serves", || (server.ask("GET k") == "old").then_some(()));
 }

@@ -20,7 +20,7 @@ fn backups(dir: &Path) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_damaged_append_only_file_is_mended_up_to_the_damage_and_kept_as_it_was() {
+fn a_damaged_append_only_file_is_repaired_up_to_the_damage_and_kept_as_it_was() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), &["--appendonly", "yes", "--appendfsync", "always"]);
     (0..20).for_each(|n| assert_eq!(server.ask(&format!("SET key{n} value")), "OK"));
@@ -71,7 +71,7 @@ fn a_start_that_ends_at_a_command_says_how_to_go_on_without_it() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_mended_up_to_the_damage_and_kept_as_it_was() {
+fn a_damaged_snapshot_is_repaired_up_to_the_damage_and_kept_as_it_was() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), &[]);
     fill(&server, 0, 200);

@@ -140,8 +140,8 @@ fn check(
 fn a_node_comes_back_with_what_it_owes_whichever_disk_operation_fails_or_is_its_last() {
     let place = tempfile::tempdir().unwrap();
     let disk = faulty_disk::build(place.path());
-    let wished = std::env::var("HOLDFAST_CRASH_POINTS").map(|text| text.parse().unwrap());
-    let (last, step) = wished.map_or((POINTS, 7), |last| (last, 1));
+    let desired = std::env::var("HOLDFAST_CRASH_POINTS").map(|text| text.parse().unwrap());
+    let (last, step) = desired.map_or((POINTS, 7), |last| (last, 1));
     // Below those that the kernel gives to connections, of which there are many meanwhile.
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let ports: Vec<u16> = (9100..9900).filter(is_free).take(2 * AT_ONCE).collect();

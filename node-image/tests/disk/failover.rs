@@ -102,7 +102,7 @@ fn who_waits_for_a_key_is_let_go_when_the_node_follows_another() {
 }
 
 #[test]
-fn a_write_is_told_durable_here_and_on_a_replica() {
+fn a_write_is_reported_durable_here_and_on_a_replica() {
     let root = tempfile::tempdir().unwrap();
     let durable = ["--appendonly", "yes"];
     let (primary, replica) =

@@ -123,7 +123,7 @@ fn a_promoted_replica_lets_writers_wait_until_its_base_is_written() {
 }
 
 #[test]
-fn a_node_that_is_told_to_end_while_its_file_begins_ends_with_a_whole_one() {
+fn a_node_that_is_asked_to_exit_while_its_file_begins_ends_with_a_whole_one() {
     let root = tempfile::tempdir().unwrap();
     let mut server = Server::ours(root.path(), &[]);
     fill(&server, 0, 100);
@@ -144,11 +144,11 @@ struct Load(Arc<AtomicBool>, Option<std::thread::JoinHandle<()>>);
 impl Load {
     fn start(port: u16) -> Self {
         let ends = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&ends);
+        let reported = Arc::clone(&ends);
         let writer = std::thread::spawn(move || {
             let mut client = Connection::open(port).unwrap();
             let mut n = 0;
-            while !told.load(Ordering::Relaxed) {
+            while !reported.load(Ordering::Relaxed) {
                 n += 1;
                 client.call(&["MULTI"]).unwrap();
                 client.call(&["INCR", "added"]).unwrap();
@@ -180,9 +180,9 @@ fn try_point(root: &Path, primary: &Server, call: &str, nth: usize) -> bool {
     if replica.is_ready_or_gone() {
         let order = format!("127.0.0.1 {}", primary.port);
         let words: Vec<&str> = ["REPLICAOF"].into_iter().chain(order.split(' ')).collect();
-        let told = replica.try_ask(&words);
+        let reported = replica.try_ask(&words);
         until("the base is written or the node has gone", || {
-            let info = told.as_ref().and_then(|_| replica.try_ask(&["INFO", "persistence"]));
+            let info = reported.as_ref().and_then(|_| replica.try_ask(&["INFO", "persistence"]));
             info.is_none_or(|text| text.contains("aof_rewrites:1")).then_some(())
         });
     }

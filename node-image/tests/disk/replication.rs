@@ -179,7 +179,7 @@ fn after_a_broken_link_a_stock_replica_gets_only_what_it_missed_from_us() {
 }
 
 #[test]
-fn a_replica_that_missed_more_than_is_kept_gets_everything_anew() {
+fn a_replica_that_missed_more_than_is_kept_gets_everything_again() {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &["--repl-backlog-size", "20000"]);
     let replica = Server::ours(root.path(), &[]);
@@ -196,7 +196,7 @@ fn a_replica_that_missed_more_than_is_kept_gets_everything_anew() {
 }
 
 #[test]
-fn a_replica_that_stayed_away_for_longer_than_writes_are_kept_gets_everything_anew() {
+fn a_replica_that_stayed_away_for_longer_than_writes_are_kept_gets_everything_again() {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &["--repl-backlog-ttl", "1"]);
     let replica = Server::ours(root.path(), &[]);
@@ -399,7 +399,7 @@ fn wait_for_two_replicas(start_other: Start) {
 }
 
 #[test]
-fn a_replica_refuses_writes_and_tells_its_role() {
+fn a_replica_refuses_writes_and_reports_its_role() {
     let root = tempfile::tempdir().unwrap();
     let primary = Server::ours(root.path(), &[]);
     let replica = Server::ours(root.path(), &[]);

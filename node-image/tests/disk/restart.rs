@@ -104,7 +104,7 @@ fn a_replica_that_missed_more_than_memory_keeps_gets_it_from_the_file() {
 
 /// A rewrite leaves an empty increment: the file has nothing of what was written before it.
 #[test]
-fn a_replica_that_missed_what_a_rewrite_has_replaced_gets_everything_anew() {
+fn a_replica_that_missed_what_a_rewrite_has_replaced_gets_everything_again() {
     let root = tempfile::tempdir().unwrap();
     let (primary, mut replica) = pair(root.path());
     assert_eq!(primary.ask("CONFIG SET repl-backlog-size 20000"), "OK");

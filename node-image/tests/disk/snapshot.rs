@@ -255,7 +255,7 @@ fn carry_access_frequencies(start_other: Start) {
 }
 
 #[test]
-fn a_snapshot_tells_how_far_it_is_and_is_given_up_when_a_client_says_so() {
+fn a_snapshot_reports_how_far_it_is_and_is_given_up_when_a_client_says_so() {
     let root = tempfile::tempdir().unwrap();
     let server = Server::ours(root.path(), &["--rdb-key-save-delay", "100000"]);
     fill(&server, 0, 1000);

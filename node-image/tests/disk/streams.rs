@@ -36,14 +36,14 @@ fn fill_streams(server: &Server) {
     say("XSETID empty 77-7 ENTRIESADDED 100 MAXDELETEDID 5-5".into());
 }
 
-fn told(server: &Server, questions: &[&str]) -> String {
+fn reported(server: &Server, questions: &[&str]) -> String {
     let answers: Vec<String> = questions.iter().map(|words| server.ask(words)).collect();
     answers.join("\n")
 }
 
 /// Everything there is to tell.
 fn all_of(server: &Server) -> String {
-    told(
+    reported(
         server,
         &[
             "XINFO STREAM s FULL COUNT 0",
@@ -56,7 +56,7 @@ fn all_of(server: &Server) -> String {
 
 /// What replicas are told: all but when consumers were last heard of.
 fn replicated(server: &Server) -> String {
-    told(
+    reported(
         server,
         &[
             "XRANGE s - +",
@@ -71,8 +71,8 @@ fn replicated(server: &Server) -> String {
 }
 
 /// Without what Redis 7.0 does not tell: when a consumer was last given something.
-fn common(told: &str) -> String {
-    let mut words = told.split(", ");
+fn common(reported: &str) -> String {
+    let mut words = reported.split(", ");
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
         if word == "active-time" {

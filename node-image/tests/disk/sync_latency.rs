@@ -15,7 +15,7 @@ use super::servers::{Connection, Server};
 /// No call may stop a core for longer. The bar is for the release build, which is what the figure
 /// is measured with; an unoptimized one takes about five times as long for the same work.
 const LONGEST_TURN_US: u64 = if cfg!(debug_assertions) { 250_000 } else { 50_000 };
-const SYNC_PATIENCE: Duration = Duration::from_mins(5);
+const SYNC_TIMEOUT: Duration = Duration::from_mins(5);
 const BATCH: usize = 10_000;
 
 fn keys() -> usize {
@@ -130,7 +130,7 @@ fn sync(what: &str, primary: &Server, replicas: &[&Server]) -> u64 {
     // A million keys may take longer than what other tests wait for, on a busy machine.
     let is_up = |replica: &&Server| replica.info("master_link_status") == "up";
     while !replicas.iter().all(is_up) {
-        assert!(began.elapsed() < SYNC_PATIENCE, "no sync within {SYNC_PATIENCE:?}");
+        assert!(began.elapsed() < SYNC_TIMEOUT, "no sync within {SYNC_TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
     let took = began.elapsed();

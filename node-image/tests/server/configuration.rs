@@ -59,9 +59,9 @@ fn threads_keep_to_the_processors_of_their_lists() {
 #[test]
 fn a_directive_without_effect_is_logged() {
     // The socket's folder is missing, so that the start ends by itself.
-    let wish =
+    let requested =
         ["--port", "0", "--io-threads-do-reads", "yes", "--unixsocket", "/no/such/folder/socket"];
-    let log = String::from_utf8(run_to_end(&wish).stdout).unwrap();
+    let log = String::from_utf8(run_to_end(&requested).stdout).unwrap();
     assert!(log.contains("io-threads-do-reads has no effect"), "{log}");
 }
 

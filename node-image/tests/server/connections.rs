@@ -31,7 +31,7 @@ fn nobody_does_anything_before_the_password_but_say_it() {
 }
 
 #[test]
-fn a_stranger_may_send_little() {
+fn an_unauthenticated_client_may_send_little() {
     let node = Node::start(&["--requirepass", "geheim"]);
     let mut client = node.client();
     client.send_raw(b"*11\r\n");
@@ -105,7 +105,7 @@ fn replies_are_in_the_dialect_that_was_asked_for() {
 }
 
 #[test]
-fn client_reply_keeps_silent_as_told() {
+fn client_reply_keeps_silent_as_requested() {
     let node = Node::start(&[]);
     let mut client = node.client();
     client.send(&["CLIENT", "REPLY", "OFF"]);
@@ -191,7 +191,7 @@ fn connections_are_found_and_ended_by_id_and_address() {
 }
 
 #[test]
-fn one_connection_too_many_is_told_so_and_makes_room_again() {
+fn one_connection_too_many_gets_an_error_and_makes_room_again() {
     let node = Node::start(&["--maxclients", "3"]);
     let mut some: Vec<Client> = (0..3).map(|_| node.client()).collect();
     // The first look of the harness may not have been noticed as gone yet.

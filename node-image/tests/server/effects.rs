@@ -96,7 +96,7 @@ fn every_distance_from_now_becomes_a_point_in_time() {
 }
 
 #[test]
-fn what_a_command_came_to_is_told_and_not_how() {
+fn what_a_command_came_to_is_reported_and_not_how() {
     let mut recorded = Recorded::start();
     let requests = [
         ("SET a 1 NX", vec!["SET a 1"]),
@@ -139,7 +139,7 @@ fn an_expired_key_goes_before_the_change_that_met_it() {
 }
 
 #[test]
-fn what_time_takes_away_is_told_without_anybody_asking() {
+fn what_time_takes_away_is_reported_without_anybody_asking() {
     let mut recorded = Recorded::start();
     recorded.effects("SET k 5 PX 1");
     let mut log = Vec::new();
@@ -151,7 +151,7 @@ fn what_time_takes_away_is_told_without_anybody_asking() {
 }
 
 #[test]
-fn a_wait_that_ends_is_told_as_a_command_that_never_waits() {
+fn a_wait_that_ends_is_reported_as_a_command_that_never_waits() {
     let mut recorded = Recorded::start();
     let mut waiter = recorded.node.client();
     waiter.send(&["BLMPOP", "0", "1", "l", "RIGHT", "COUNT", "5"]);
@@ -173,7 +173,7 @@ fn a_waiting_client_goes_on_waiting_when_its_key_turns_into_something_else() {
 }
 
 #[test]
-fn what_happens_to_fields_is_told_as_what_it_came_to() {
+fn what_happens_to_fields_is_reported_as_what_it_came_to() {
     let mut recorded = Recorded::start();
     recorded.client.ask("DEBUG SET-ACTIVE-EXPIRE 0");
     for (request, effect) in [
@@ -243,7 +243,7 @@ fn fields_keep_their_expiry_through_a_rewrite() {
 }
 
 #[test]
-fn strings_set_under_a_condition_are_told_in_words_that_redis_knows() {
+fn strings_set_under_a_condition_are_reported_in_words_that_redis_knows() {
     let mut recorded = Recorded::start();
     for (request, effect) in [
         ("SET a 1 IFEQ 0", ""),

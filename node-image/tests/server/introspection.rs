@@ -3,7 +3,7 @@
 use crate::harness::{Node, eventually, info, text};
 
 #[test]
-fn what_took_long_is_told_by_name_and_forgotten_on_demand() {
+fn what_took_long_is_reported_by_name_and_forgotten_on_demand() {
     let node =
         Node::start(&["--latency-monitor-threshold", "50", "--enable-debug-command", "local"]);
     let mut client = node.client();
@@ -70,7 +70,7 @@ fn info_shows_the_sections_that_were_asked_for_once_each() {
 }
 
 #[test]
-fn memory_is_told_in_parts_that_add_up_and_comes_back() {
+fn memory_is_reported_in_parts_that_add_up_and_comes_back() {
     let node = Node::start(&["--latency-tracking", "no"]);
     let mut client = node.client();
     let base: i64 = info(&mut client, "used_memory").parse().unwrap();
@@ -125,7 +125,7 @@ fn an_idle_client_keeps_no_room_for_requests_and_little_for_replies() {
 }
 
 #[test]
-fn debug_object_tells_what_a_value_takes_in_a_snapshot_and_when_it_was_used() {
+fn debug_object_reports_what_a_value_takes_in_a_snapshot_and_when_it_was_used() {
     let node = Node::start(&["--enable-debug-command", "yes"]);
     let mut client = node.client();
     client.ask("SET k hello");
@@ -142,7 +142,7 @@ fn debug_object_tells_what_a_value_takes_in_a_snapshot_and_when_it_was_used() {
 }
 
 #[test]
-fn what_replication_sends_is_told_apart() {
+fn what_replication_sends_is_distinguished() {
     let primary = Node::start(&[]);
     let follow = format!("127.0.0.1 {}", primary.port);
     let replica = Node::start(&["--replicaof", &follow]);

@@ -33,7 +33,7 @@ fn events(listener: &mut Client, worker: &mut Client, commands: &[&str]) -> Vec<
 }
 
 #[test]
-fn an_event_is_told_by_key_and_by_name() {
+fn an_event_is_reported_by_key_and_by_name() {
     let node = Node::start(&[]);
     let (mut listener, mut worker) = listening(&node, "KEA");
     worker.ask("SELECT 3");
@@ -43,7 +43,7 @@ fn an_event_is_told_by_key_and_by_name() {
 }
 
 #[test]
-fn strings_tell_what_happens_to_them() {
+fn strings_report_what_happens_to_them() {
     let node = Node::start(&[]);
     let (mut listener, mut worker) = listening(&node, "E$g");
     let seen = events(
@@ -92,7 +92,7 @@ fn strings_tell_what_happens_to_them() {
 }
 
 #[test]
-fn lists_and_hashes_tell_of_their_end_too() {
+fn lists_and_hashes_report_their_end_too() {
     let node = Node::start(&[]);
     let (mut listener, mut worker) = listening(&node, "Elhg");
     let seen = events(
@@ -140,7 +140,7 @@ fn lists_and_hashes_tell_of_their_end_too() {
 }
 
 #[test]
-fn keys_tell_where_they_go() {
+fn keys_report_where_they_go() {
     let node = Node::start(&[]);
     let (mut listener, mut worker) = listening(&node, "Eg");
     let seen = events(
@@ -173,7 +173,7 @@ fn keys_whose_time_is_over_say_so_once() {
 }
 
 #[test]
-fn new_keys_and_misses_are_told_to_who_asks_for_them() {
+fn new_keys_and_misses_are_reported_to_who_asks_for_them() {
     let node = Node::start(&[]);
     let (mut listener, mut worker) = listening(&node, "Enm");
     let commands = ["SET k v", "SET k w", "GET k", "GET none", "RPUSH l a", "RPUSH l b", "LLEN no"];
@@ -182,7 +182,7 @@ fn new_keys_and_misses_are_told_to_who_asks_for_them() {
 }
 
 #[test]
-fn a_replica_tells_its_own_listeners() {
+fn a_replica_notifies_its_own_listeners() {
     let primary = Node::start(&[]);
     let port = primary.port.to_string();
     let replica = Node::start(&["--replicaof", "127.0.0.1", &port]);
@@ -197,7 +197,7 @@ fn a_replica_tells_its_own_listeners() {
 
 /// These said nothing, or spoke of new keys where there was one before.
 #[test]
-fn strings_of_bits_and_results_tell_what_happens_to_them() {
+fn strings_of_bits_and_results_report_what_happens_to_them() {
     let node = Node::start(&[]);
     let (mut listener, mut worker) = listening(&node, "E$gnm");
     let seen = events(

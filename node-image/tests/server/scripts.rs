@@ -375,7 +375,7 @@ fn a_script_that_is_debugged_stops_at_its_lines_and_shows_what_it_does() {
     let script = "local n = redis.call('incr', KEYS[1])\nredis.debug({n, a = 'b'})\n\
                   redis.call('incr', KEYS[1])\nreturn n";
     assert!(text(&client.call(&["EVAL", script, "1", "k"])).contains("Stopped at 1"));
-    for (order, told) in [
+    for (order, reported) in [
         ("step", "<redis> incr k <reply> (integer) 1 * Stopped at 2"),
         ("break 4", "#4   return n"),
         ("continue", "<debug> line 2: {1; \"a\"=\"b\"} * Stopped at 4, stop reason = break point"),
@@ -386,7 +386,7 @@ fn a_script_that_is_debugged_stops_at_its_lines_and_shows_what_it_does() {
         ("c", "<endsession>"),
     ] {
         let answer = client.ask(order);
-        assert!(answer.contains(told), "{order}: {answer}");
+        assert!(answer.contains(reported), "{order}: {answer}");
     }
     assert_eq!(client.receive(), Value::Integer(1));
     assert_eq!(text(&node.client().call(&["EVAL", script, "1", "k"])), "3");

@@ -20,7 +20,7 @@ fn in_resp3(node: &Node, tracking: &str) -> Client {
 }
 
 #[test]
-fn who_has_read_a_key_is_told_once_that_it_changed() {
+fn who_has_read_a_key_is_notified_once_that_it_changed() {
     let node = Node::start(&[]);
     let (mut reader, mut writer) = (in_resp3(&node, "ON"), node.client());
     reader.ask("MGET a b");
@@ -46,7 +46,7 @@ fn who_has_read_a_key_is_told_once_that_it_changed() {
 }
 
 #[test]
-fn another_connection_may_be_told_also_in_resp2() {
+fn another_connection_may_be_notified_also_in_resp2() {
     let node = Node::start(&[]);
     let (mut ears, mut reader, mut writer) = (node.client(), node.client(), node.client());
     let id = ears.ask("CLIENT ID");
@@ -64,7 +64,7 @@ fn another_connection_may_be_told_also_in_resp2() {
 }
 
 #[test]
-fn broadcasts_tell_of_prefixes_without_any_read_and_a_turns_keys_together() {
+fn broadcasts_report_prefixes_without_any_read_and_a_turns_keys_together() {
     let node = Node::start(&[]);
     let mut ears = in_resp3(&node, "ON BCAST PREFIX user: PREFIX job:");
     let mut own = in_resp3(&node, "ON BCAST NOLOOP");
@@ -152,7 +152,7 @@ fn a_script_that_reads_has_read_the_keys_that_it_declared() {
 
 /// A script that read a key and then wrote it left its client with the old value for ever.
 #[test]
-fn what_a_script_has_read_and_then_changed_is_told() {
+fn what_a_script_has_read_and_then_changed_is_reported() {
     let node = Node::start(&[]);
     let mut client = in_resp3(&node, "ON");
     client.ask("SET a old");

@@ -36,7 +36,7 @@ fn cluster() -> (Node, Client) {
 }
 
 #[test]
-fn a_slot_tells_its_keys_and_once_asked_to_what_its_commands_cost() {
+fn a_slot_reports_its_keys_and_once_asked_to_what_its_commands_cost() {
     let (_node, mut client) = cluster();
     let slot = "CLUSTER SLOT-STATS SLOTSRANGE 15495 15495";
     assert_eq!(client.ask(slot), "[[15495 [key-count 1]]]");
@@ -45,16 +45,19 @@ fn a_slot_tells_its_keys_and_once_asked_to_what_its_commands_cost() {
     client.ask("SET {a}1 value");
     client.ask("GET {a}1");
     client.ask("GET b");
-    let told = client.ask(slot);
+    let reported = client.ask(slot);
     // SET takes 34 bytes and is answered by 5, GET takes 23 and gives 11.
-    assert!(told.starts_with("[[15495 [key-count 2 cpu-usec "), "{told}");
-    assert!(told.ends_with("network-bytes-in 57 network-bytes-out 16]]]"), "{told}");
+    assert!(reported.starts_with("[[15495 [key-count 2 cpu-usec "), "{reported}");
+    assert!(reported.ends_with("network-bytes-in 57 network-bytes-out 16]]]"), "{reported}");
     client.ask("MULTI");
     client.ask("GET {a}1");
     client.ask("EXEC");
-    let told = client.ask(slot);
+    let reported = client.ask(slot);
     // In a transaction the requests count one by one, the reply as a whole.
-    assert!(told.contains("network-bytes-out 31]") || told.contains("bytes-out 32]"), "{told}");
+    assert!(
+        reported.contains("network-bytes-out 31]") || reported.contains("bytes-out 32]"),
+        "{reported}"
+    );
     let most = client.ask("CLUSTER SLOT-STATS ORDERBY network-bytes-in LIMIT 2");
     assert!(most.starts_with("[[15495 ") && most.contains(" [3300 "), "{most}");
     client.ask("CONFIG RESETSTAT");

@@ -41,12 +41,16 @@ fn slots_are_named_by_inclusive_ranges() {
     let add = "cache-0-0: CLUSTER ADDSLOTSRANGE 5461 10922";
     assert_eq!(words(&step), [add]);
     let Step::AddSlots { on, slots, .. } = step else { unreachable!() };
-    let anew = Step::AddSlots { on, slots, lost: true };
-    assert_eq!(words(&anew), ["cache-0-0: CLUSTER BUMPEPOCH", add], "it outdoes old claims");
+    let reassignment = Step::AddSlots { on, slots, lost: true };
+    assert_eq!(
+        words(&reassignment),
+        ["cache-0-0: CLUSTER BUMPEPOCH", add],
+        "it outdoes old claims"
+    );
 }
 
 #[test]
-fn a_lame_owner_gives_up_its_slots_only_while_it_is_empty() {
+fn a_dataless_owner_gives_up_its_slots_only_while_it_is_empty() {
     let on = address("cache-0-0");
     let slots = SlotSet::from_ranges(&[(0, 99)]);
     let own = Step::FreeSlots { on: on.clone(), node_id: on.node_id, slots: slots.clone() };
@@ -56,7 +60,7 @@ fn a_lame_owner_gives_up_its_slots_only_while_it_is_empty() {
 }
 
 #[test]
-fn a_death_is_told_to_everybody_at_once() {
+fn a_death_is_reported_to_everybody_at_once() {
     let step = Step::DeclareDead {
         on: vec![address("cache-0-0"), address("cache-1-0")],
         node_id: "d".repeat(40).parse().unwrap(),
@@ -69,7 +73,7 @@ fn a_death_is_told_to_everybody_at_once() {
 }
 
 #[test]
-fn a_node_that_has_forgotten_already_is_as_wished() {
+fn a_node_that_has_forgotten_already_is_as_desired() {
     let node_id = "b".repeat(40).parse().unwrap();
     let step = Step::Forget { on: address("cache-0-0"), node_id };
     let effects = effects_of(&step, &object());

@@ -65,7 +65,7 @@ impl Networking {
 
     /// Whether clients are led by names; `by_default` where nothing is wished for.
     pub fn tells_names(&self, by_default: bool) -> bool {
-        self.endpoint_type.map_or(by_default, |wish| wish == EndpointType::Hostname)
+        self.endpoint_type.map_or(by_default, |requested| requested == EndpointType::Hostname)
     }
 }
 

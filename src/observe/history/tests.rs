@@ -66,7 +66,7 @@ fn bound_container(observed: &Observed) -> &str {
 }
 
 #[test]
-fn a_life_is_bound_to_its_container_only_when_both_have_been_seen_together_for_a_while() {
+fn an_incarnation_is_bound_to_its_container_only_when_both_have_been_seen_together_for_a_while() {
     let mut history = ClusterHistory::default();
     let observe = || vec![pod("p", "c1", Some(state(A, "boot1")))];
     assert_eq!(bound_container(&pass(&mut history, observe())), "");
@@ -79,7 +79,7 @@ fn a_life_is_bound_to_its_container_only_when_both_have_been_seen_together_for_a
 }
 
 #[test]
-fn a_new_life_is_never_bound_to_the_container_of_the_last_one() {
+fn a_new_incarnation_is_never_bound_to_the_container_of_the_last_one() {
     let mut history = ClusterHistory::default();
     pass(&mut history, vec![pod("p", "c1", Some(state(A, "boot1")))]);
     let_it_settle(&mut history);
@@ -111,7 +111,7 @@ fn a_container_that_is_known_to_have_ended_is_never_bound() {
 }
 
 #[test]
-fn a_silent_node_keeps_the_life_that_was_last_spoken_with() {
+fn a_silent_node_keeps_the_incarnation_that_was_last_spoken_with() {
     let mut history = ClusterHistory::default();
     pass(&mut history, vec![pod("p", "c1", Some(state(A, "boot1")))]);
     let_it_settle(&mut history);
@@ -178,7 +178,7 @@ fn an_answer_ends_a_silence_and_a_silence_ends_an_answer() {
 }
 
 #[test]
-fn a_late_answer_earns_the_next_pass_its_full_patience_once() {
+fn a_late_answer_earns_the_next_pass_its_full_timeout_once() {
     let mut history = ClusterHistory::default();
     history.silent("p");
     history.late_answers().add("p");

@@ -91,7 +91,7 @@ pub(crate) fn outages<'t, 'a>(
     topology: &'t Topology<'a>,
     voting: &Voting<'_>,
 ) -> Vec<Outage<'t, 'a>> {
-    let idle = topology.owners().filter(|one| one.is_lame() || one.copies() == Some(0));
+    let idle = topology.owners().filter(|one| one.has_lost_data() || one.copies() == Some(0));
     let silent = topology.heard.values().filter(|node| !node.slots.is_empty());
     // The operator alone may be unable to reach a primary.
     let silent = silent.filter(|node| {
@@ -147,7 +147,7 @@ fn outage<'t, 'a>(
     let joined = members.iter().copied().filter(|one| one.primary_id.is_some() || !one.is_empty());
     let candidate =
         joined.filter(|one| is_sound(one) && !one.state.has_orphaned_data()).max_by_key(|one| {
-            let is_complete = !one.is_lame() && one.state.has_copy != Some(false);
+            let is_complete = !one.has_lost_data() && one.state.has_copy != Some(false);
             (one.is_in(&set), is_complete, one.state.offset, one.state.keys)
         });
     let may_regain_voters = may_regain_voters(topology, voting, shard);

@@ -86,8 +86,8 @@ impl<K: Cacheable> Entry<K> {
     /// Compares resource versions as numbers. If they are not numeric, the object that was received
     /// last wins.
     pub(super) fn is_as_new_as(&self, object: &K) -> bool {
-        let told = version_of(object);
-        self.uid == object.uid() && told.is_some() && self.version >= told
+        let reported = version_of(object);
+        self.uid == object.uid() && reported.is_some() && self.version >= reported
     }
 }
 

@@ -58,7 +58,7 @@ fn a_late_answer_does_not_bring_back_what_was_deleted() {
 }
 
 #[test]
-fn a_deletion_tells_nothing_of_how_far_another_watch_has_come() {
+fn a_deletion_reports_nothing_of_how_far_another_watch_has_come() {
     let cache = Cache::default();
     cache.take_in(Event::Delete(versioned("11")), Some("shop"), |_| None);
     cache.put(&key(), versioned("10"));

@@ -41,7 +41,7 @@ fn a_lease_that_was_given_back_is_taken_at_once() {
 }
 
 #[test]
-fn an_earlier_life_of_the_same_pod_need_not_be_waited_for() {
+fn an_earlier_incarnation_of_the_same_pod_need_not_be_waited_for() {
     assert!(Watched::default().may_take(&held_by("a", "1"), "a", Instant::now()));
 }
 
@@ -115,7 +115,7 @@ mod api_server {
             response
         }
 
-        fn decide(&self, method: &Method, wished: Option<Value>) -> (u16, Value) {
+        fn decide(&self, method: &Method, desired: Option<Value>) -> (u16, Value) {
             let mut lease = self.lease.lock().unwrap();
             let failure = |code: u16, reason: &str| {
                 let kind = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
@@ -123,14 +123,14 @@ mod api_server {
                 (code, kind)
             };
             let version = |l: &Value| l["metadata"]["resourceVersion"].as_str().map(str::to_owned);
-            let next = match (method, &*lease, wished) {
+            let next = match (method, &*lease, desired) {
                 (&Method::GET, Some(held), _) => return (200, held.clone()),
                 (&Method::GET, None, _) => return failure(404, "NotFound"),
                 (&Method::POST, Some(_), _) => return failure(409, "AlreadyExists"),
-                (&Method::PUT, Some(held), Some(wished)) if version(held) != version(&wished) => {
+                (&Method::PUT, Some(held), Some(desired)) if version(held) != version(&desired) => {
                     return failure(409, "Conflict");
                 }
-                (&Method::POST | &Method::PUT, _, Some(wished)) => wished,
+                (&Method::POST | &Method::PUT, _, Some(desired)) => desired,
                 _ => return failure(400, "BadRequest"),
             };
             let last = lease.as_ref().and_then(version).and_then(|v| v.parse::<u64>().ok());

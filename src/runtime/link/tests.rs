@@ -14,10 +14,10 @@ async fn node(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = listener.local_addr().unwrap();
     let heard = std::sync::Arc::new(Mutex::new(Vec::new()));
-    let told = std::sync::Arc::clone(&heard);
+    let reported = std::sync::Arc::clone(&heard);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(converse(stream, replies.clone(), std::sync::Arc::clone(&told)));
+            tokio::spawn(converse(stream, replies.clone(), std::sync::Arc::clone(&reported)));
         }
     });
     let at = Endpoint {
@@ -40,7 +40,7 @@ fn links() -> Links {
 async fn converse(
     mut stream: TcpStream,
     replies: impl Fn(&str) -> String,
-    told: std::sync::Arc<Mutex<Vec<String>>>,
+    reported: std::sync::Arc<Mutex<Vec<String>>>,
 ) {
     let mut text = String::new();
     let mut buffer = [0; 4096];
@@ -48,7 +48,7 @@ async fn converse(
         text.push_str(std::str::from_utf8(&buffer[..n]).unwrap());
         while let Some((words, rest)) = first_request(&text) {
             text = rest;
-            told.lock().unwrap().push(words.clone());
+            reported.lock().unwrap().push(words.clone());
             let reply = replies(&words);
             if reply == "close" {
                 return;
@@ -127,7 +127,7 @@ async fn nothing_is_ordered_once_a_later_operator_was_seen() {
 }
 
 #[tokio::test]
-async fn a_connection_is_kept_and_made_anew_when_it_broke() {
+async fn a_connection_is_kept_and_made_again_when_it_broke() {
     let (at, heard) = node(|words| match words {
         "QUIT" => "close".to_owned(),
         _ => good(words),

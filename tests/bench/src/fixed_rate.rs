@@ -17,7 +17,7 @@ use crate::servers::Server;
 use crate::workloads::{Keys, Random, Workload};
 
 /// How long the last replies may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The share of the time that is not measured, at its start.
 const WARM_UP: f64 = 0.1;
@@ -59,7 +59,7 @@ pub fn run(
     let (mut sent, mut done) = (0, 0);
     let began = Instant::now();
     while done < total {
-        if began.elapsed() > due(total) + PATIENCE {
+        if began.elapsed() > due(total) + TIMEOUT {
             return Err(format!("the server cannot bear {per_second} requests a second").into());
         }
         while sent < total && due(sent) <= began.elapsed() {

@@ -10,7 +10,7 @@ use holdfast_wire::resp::request::encode_into;
 use crate::Failure;
 use crate::cgroup::Confined;
 use crate::client::Client;
-use crate::persistence::{KEY_BYTES, LOOK_EVERY, PATIENCE, value};
+use crate::persistence::{KEY_BYTES, LOOK_EVERY, TIMEOUT, value};
 use crate::servers::{Program, SLOTS_END, Server};
 use crate::workloads::{Keys, Random};
 
@@ -41,7 +41,7 @@ pub fn measure(program: &Program, bytes: f64) -> Result<(), Failure> {
     let mut load = BufReader::new(TcpStream::connect(("127.0.0.1", source.port()))?);
     let (mut peak_bytes, mut writes) = (rest_bytes, 0);
     while !is_done(&mut client)? {
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             return Err("it does not end".into());
         }
         writes += write_a_while(&mut load, &keys, &mut random)?;

@@ -30,7 +30,7 @@ pub const KEY_BYTES: usize = 1120;
 const NEAR_BYTES: u64 = 8 << 20;
 const BEFORE: Duration = Duration::from_secs(3);
 pub const LOOK_EVERY: Duration = Duration::from_millis(50);
-pub const PATIENCE: Duration = Duration::from_secs(180);
+pub const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Records with names that repeat and contents that do not: compression saves about half.
 static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -214,7 +214,7 @@ impl Bench<'_> {
             prepare: |_, _, _| Ok(()),
         };
         let seed = std::time::UNIX_EPOCH.elapsed()?.as_secs();
-        let shape = Shape { connections: self.clients, seconds: PATIENCE.as_secs_f64(), seed };
+        let shape = Shape { connections: self.clients, seconds: TIMEOUT.as_secs_f64(), seed };
         let run = load::run_until(&self.server, &workload, &self.keys, shape, 0.0, is_over)?;
         Ok(run.ok_or("a write was refused")?.per_second)
     }
@@ -245,7 +245,7 @@ impl Bench<'_> {
             begin()?;
             let mut peak_bytes = rest_bytes;
             while !is_done(&mut client)? {
-                if began.elapsed() > PATIENCE {
+                if began.elapsed() > TIMEOUT {
                     return Err("it does not end".into());
                 }
                 // What a child has for itself alone is not in its parent's resident set.

@@ -13,7 +13,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Injects a fault into a primary of `cache`, a different shard each round, and undoes it once the
 /// shard accepts writes again. Panics if a write outside the replication window is lost.
-pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), mend: impl Fn(&Pod)) -> Outcome {
+pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), repair: impl Fn(&Pod)) -> Outcome {
     let password = world.password("cache");
     let shards = world.object("cache").unwrap()["spec"]["shards"].as_u64().unwrap() as u32;
     let leader = || primary(world, "cache", &password, round % shards);
@@ -25,7 +25,7 @@ pub fn strike(world: &World, round: u32, harm: impl Fn(&Pod), mend: impl Fn(&Pod
     let led_at = Instant::now();
     world.wait("every writer writes", PATIENCE, || load.has_written_since(led_at).then_some(()));
     load.stop();
-    mend(&victim);
+    repair(&victim);
     world.wait_whole("cache", &password);
     let outcome = load.finish(world, "cache", &[(began, led_at)]);
     assert_eq!((outcome.lost_older_than(WINDOW), outcome.doubled), (0, 0), "{outcome}");

@@ -215,14 +215,14 @@ impl World {
                     || decode(&send.frame).is_ok();
                 assert!(is_sound);
             }
-            for wish in &ready.connect {
+            for requested in &ready.connect {
                 let local_ip = [10, 0, 0, 1].into();
                 // Links pile up when the node is told of new addresses again and again.
                 if self.links.len() < 64 {
-                    self.links.push(wish.link);
-                    events.push(Event::Connected { link: wish.link, local_ip });
+                    self.links.push(requested.link);
+                    events.push(Event::Connected { link: requested.link, local_ip });
                 } else {
-                    events.push(Event::ConnectFailed { link: wish.link, refused: true });
+                    events.push(Event::ConnectFailed { link: requested.link, refused: true });
                 }
             }
             if let Some(persist) = ready.persist {

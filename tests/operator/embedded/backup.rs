@@ -14,7 +14,7 @@ use holdfast_testkit::{Connection, Server, TIMEOUT, free_port, until, writes};
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{HOLDFAST, all, clusters, kubernetes, until_ready, wish};
+use crate::{HOLDFAST, all, clusters, kubernetes, set_spec, until_ready};
 
 const LEFT_OUT: &[&str] = &["seen-time", "active-time"];
 
@@ -38,7 +38,7 @@ fn create(api: &Api, name: &str, bootstrap: Value, backup: Value) {
     if !backup.is_null() {
         spec["backup"] = backup;
     }
-    wish(api, name, spec);
+    set_spec(api, name, spec);
 }
 
 /// The plugin's output, or its error.
@@ -66,7 +66,7 @@ async fn backups_are_kept_and_deleted_and_a_hibernation_archives_the_last_write(
         "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
         "backup": {"destination": store_at, "continuous": true},
     });
-    wish(api, "cache", spec);
+    set_spec(api, "cache", spec);
     until_ready(api, || ()).await;
 
     plugin("backup cache --backup-name one --keep --timeout 60").unwrap();

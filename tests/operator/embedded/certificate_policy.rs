@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::operator::Operator;
-use crate::{PATIENCE, clusters, kubernetes, wish};
+use crate::{TIMEOUT, clusters, kubernetes, set_spec};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spec_that_asks_for_a_forbidden_name_is_invalid() {
@@ -16,14 +16,14 @@ async fn a_spec_that_asks_for_a_forbidden_name_is_invalid() {
     let mut operator = Operator::start(client, &Arc::default(), home.path()).await;
     operator.restart_with("--allowed-certificate-names=");
     let tls = json!({"issuerRef": {"name": "ca"}, "dnsNames": ["bank.example.com"]});
-    wish(api, "cache", json!({"shards": 1, "tls": tls}));
+    set_spec(api, "cache", json!({"shards": 1, "tls": tls}));
     let status = || api.read(|store| store.all(&clusters()).next().unwrap()["status"].clone());
     let refused = async {
         while status()["phase"] != "Invalid" {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, refused).await.unwrap();
+    tokio::time::timeout(TIMEOUT, refused).await.unwrap();
     assert!(status().to_string().contains("certificates.allowedNames"), "{}", status());
     kubernetes.stop(&folder).await;
 }

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::kept_volumes::{delete, reason, until};
 use crate::memory_policy::secret;
 use crate::operator::Operator;
-use crate::{all, clusters, is_all_asked_for, kubernetes, until_ready, wish};
+use crate::{all, clusters, is_all_asked_for, kubernetes, set_spec, until_ready};
 
 /// The ends of file names. The empty one stands for the whole volume.
 type Files = &'static [&'static str];
@@ -151,7 +151,7 @@ async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damag
         ("persistence", "snapshot", "BGSAVE")
     };
     spec[field] = json!({"mode": mode});
-    wish(api, "cache", spec.clone());
+    set_spec(api, "cache", spec.clone());
     let pod = match role {
         "primary" => "cache-0-0",
         "replica" => "cache-0-1",
@@ -186,7 +186,7 @@ async fn recover(api: &Api, home: &Path, role: &str, files: Files, damage: Damag
     }
     // The status may be from before the crash, unless it is that of a new generation.
     spec["deletionPolicy"] = json!("Protect");
-    wish(api, "cache", spec);
+    set_spec(api, "cache", spec);
     until_ready(api, || ()).await;
     until("a fresh status", || is_whole(api, is_durable, 3 * KEYS)).await;
     assert_eq!(reason(api, "DataLost"), "NoLossRecorded");
@@ -255,7 +255,7 @@ async fn the_only_copy_keeps_its_keys_without_its_identity() {
         "shards": 2, "replicasPerShard": 0, "dataLossPolicy": "Block",
         "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
     });
-    wish(api, "cache", spec.clone());
+    set_spec(api, "cache", spec.clone());
     until_ready(api, || ()).await;
     let () = open(api, "cache-0-0").unwrap().set("b", 7).unwrap();
     let dir = data_dir(api, home.path(), "cache-0-0");
@@ -263,7 +263,7 @@ async fn the_only_copy_keeps_its_keys_without_its_identity() {
     crash(&dir, IDENTITY, Damage::Missing, &BTreeMap::new());
     until("the advice", || status(api).to_string().contains("to go on with its keys")).await;
     spec["dataLossPolicy"] = json!("ReassignEmpty");
-    wish(api, "cache", spec);
+    set_spec(api, "cache", spec);
     until_ready(api, || ()).await;
     assert_eq!(open(api, "cache-0-0").unwrap().get("b"), Ok(7));
     kubernetes.stop(&folder).await;

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 
 use crate::operator::{Operator, Relay};
-use crate::{kubernetes, node_ips, until_ready, wish};
+use crate::{kubernetes, node_ips, set_spec, until_ready};
 
 const KEYS: usize = 300;
 
@@ -39,7 +39,7 @@ async fn every_job_ends_well_whatever_the_api_server_answers() {
         ("GET", json!({"shards": 2, "config": {"tcp-backlog": 1024}})),
         ("GET", json!({"shards": 1, "replicasPerShard": 2})),
     ] {
-        wish(api, "cache", spec);
+        set_spec(api, "cache", spec);
         until_ready(api, || {
             if relay.writes.load(Relaxed) > 23 * (crashes + 1) {
                 crashes += 1;

@@ -8,7 +8,7 @@ use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{PATIENCE, clusters, kubernetes, until_ready, wish};
+use crate::{TIMEOUT, clusters, kubernetes, set_spec, until_ready};
 
 fn target(plural: &str, name: &str) -> Target {
     let group = if plural == "poddisruptionbudgets" { "policy" } else { "" };
@@ -38,7 +38,7 @@ async fn until_blocked_by(api: &Api, cluster: &str, names: &[&str]) {
         if status["phase"] == "Blocked" && names.iter().all(|name| message.contains(name)) {
             return;
         }
-        assert!(status["phase"] != "Ready" && began.elapsed() < PATIENCE, "{status}");
+        assert!(status["phase"] != "Ready" && began.elapsed() < TIMEOUT, "{status}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -50,7 +50,7 @@ async fn what_another_application_or_cluster_has_made_is_named_and_left_alone() 
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
     let small = json!({"shards": 1, "replicasPerShard": 0});
-    wish(api, "a", small.clone());
+    set_spec(api, "a", small.clone());
     until_ready(api, || ()).await;
 
     let named = |name: &str| json!({"metadata": {"name": name}});
@@ -85,8 +85,8 @@ async fn what_another_application_or_cluster_has_made_is_named_and_left_alone() 
         assert_eq!(now, before[first..]);
     };
 
-    wish(api, "shop", small.clone());
-    wish(api, "a-nodes", small.clone());
+    set_spec(api, "shop", small.clone());
+    set_spec(api, "a-nodes", small.clone());
     let taken = ["Service shop:", "ConfigMap shop-config:", "Secret shop-internal:"];
     until_blocked_by(api, "shop", &taken).await;
     until_blocked_by(

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 
 use crate::memory_policy::{connect, secret};
 use crate::operator::Operator;
-use crate::{PATIENCE, all, clusters, kubernetes, until_ready, wish};
+use crate::{TIMEOUT, all, clusters, kubernetes, set_spec, until_ready};
 
 pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(began.elapsed() < TIMEOUT, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -60,7 +60,7 @@ async fn the_last_snapshot_may_outlast_the_grace_period_and_its_loss_is_reported
     });
     let pods = TypeId::new("", "pods");
     let grace = || all(api, &pods)[0]["metadata"]["deletionGracePeriodSeconds"].as_u64();
-    wish(api, "cache", spec.clone());
+    set_spec(api, "cache", spec.clone());
     until_ready(api, || ()).await;
     for (value, delay_us, lost) in
         [("saved", "3000000", "NoLossRecorded"), ("killed", "600000000", "KeysLost")]
@@ -69,14 +69,14 @@ async fn the_last_snapshot_may_outlast_the_grace_period_and_its_loss_is_reported
         let () = node.set("key", value).unwrap();
         redis::cmd("AUTH").arg(peer_password(api)).exec(&mut node).unwrap();
         redis::cmd("CONFIG").arg(&["SET", "rdb-key-save-delay", delay_us]).exec(&mut node).unwrap();
-        wish(api, "cache", hibernating(&spec));
+        set_spec(api, "cache", hibernating(&spec));
         until("the pod's deletion", || grace().is_some()).await;
         assert_eq!(grace(), Some(3600));
         if value == "killed" {
             delete(api, &pods, "cache-0-0");
         }
         until("hibernation", || reason(api, "Hibernated") == "PodsStopped").await;
-        wish(api, "cache", spec.clone());
+        set_spec(api, "cache", spec.clone());
         until_ready(api, || ()).await;
         assert_eq!(connect(api)[0].get("key"), Ok("saved".to_owned()));
         assert_eq!(reason(api, "DataLost"), lost);
@@ -91,12 +91,12 @@ async fn a_durable_cluster_that_wakes_without_its_first_volume_is_stalled() {
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
     let spec = json!({"shards": 1, "storage": {"size": "1Gi"}, "durability": {"mode": "Sync"}});
-    wish(api, "cache", spec.clone());
+    set_spec(api, "cache", spec.clone());
     until_ready(api, || ()).await;
-    wish(api, "cache", hibernating(&spec));
+    set_spec(api, "cache", hibernating(&spec));
     until("hibernation", || reason(api, "Hibernated") == "PodsStopped").await;
     delete(api, &TypeId::new("", "persistentvolumeclaims"), "data-cache-0-0");
-    wish(api, "cache", spec);
+    set_spec(api, "cache", spec);
     let reasons = || ["Stalled", "Durable"].map(|kind| reason(api, kind));
     until("the stall", || reasons() == ["Blocked", "NoInSyncCopy"]).await;
     kubernetes.stop(&folder).await;
@@ -112,7 +112,7 @@ async fn a_standalone_manifest_merges_the_shards_on_retained_volumes() {
         "shards": 2, "replicasPerShard": 0,
         "storage": {"size": "1Gi"}, "persistence": {"mode": "aof"},
     });
-    wish(api, "cache", spec.clone());
+    set_spec(api, "cache", spec.clone());
     until_ready(api, || ()).await;
     for (mut node, key) in connect(api).into_iter().zip(["b", "a"]) {
         let () = node.set(key, 1).unwrap();
@@ -120,7 +120,7 @@ async fn a_standalone_manifest_merges_the_shards_on_retained_volumes() {
     delete(api, &clusters(), "cache");
     until("the pods' end", || all(api, &TypeId::new("", "pods")).is_empty()).await;
     (spec["shards"], spec["mode"]) = (json!(1), json!("Standalone"));
-    wish(api, "cache", spec);
+    set_spec(api, "cache", spec);
     until_ready(api, || ()).await;
     assert_eq!(connect(api)[0].exists(&["a", "b"]), Ok(2));
     kubernetes.stop(&folder).await;
@@ -141,14 +141,14 @@ async fn a_sharded_manifest_over_several_databases_can_be_taken_back() {
     let pods = || all(api, &TypeId::new("", "pods"));
     let increment =
         || redis::pipe().cmd("SELECT").arg(1).ignore().incr("a", 1).query(&mut connect(api)[0]);
-    wish(api, "cache", spec("Standalone", 1));
+    set_spec(api, "cache", spec("Standalone", 1));
     until_ready(api, || ()).await;
     assert_eq!(increment(), Ok((1,)));
     delete(api, &clusters(), "cache");
     until("the pods' end", || pods().is_empty()).await;
-    wish(api, "cache", spec("Cluster", 2));
+    set_spec(api, "cache", spec("Cluster", 2));
     until("the crash", || pods().iter().any(|pod| pod.to_string().contains("CrashLoop"))).await;
-    wish(api, "cache", spec("Standalone", 1));
+    set_spec(api, "cache", spec("Standalone", 1));
     until_ready(api, || ()).await;
     assert_eq!(increment(), Ok((2,)));
     kubernetes.stop(&folder).await;

@@ -34,7 +34,7 @@ use serde_json::{Value, json};
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast");
 
 /// Generous, because tests share the host. No measurement depends on it.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 fn is_all_asked_for() -> bool {
     std::env::var_os("HOLDFAST_CLAIMS").is_some()
@@ -62,7 +62,7 @@ fn node_ips(api: &Api) -> Vec<String> {
     of_shards.map(|pod| pod["status"]["podIP"].as_str().unwrap().to_owned()).collect()
 }
 
-fn wish(api: &Api, name: &str, spec: Value) {
+fn set_spec(api: &Api, name: &str, spec: Value) {
     let config = json!({"metadata": {"name": name}, "spec": spec});
     let (target, patch) =
         (Target::new(&clusters(), "default", name), Patch::Apply { config, force: true });
@@ -78,7 +78,7 @@ async fn until_ready(api: &Api, mut meanwhile: impl FnMut()) -> Duration {
     let began = Instant::now();
     while let Some(late) = api.read(|store| store.all(&clusters()).find(|o| !is_ready(o)).cloned())
     {
-        assert!(began.elapsed() < PATIENCE, "not Ready: {}", late["status"]["operation"]);
+        assert!(began.elapsed() < TIMEOUT, "not Ready: {}", late["status"]["operation"]);
         meanwhile();
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

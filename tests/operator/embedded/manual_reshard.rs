@@ -10,7 +10,7 @@ use redis::{Connection, RedisResult};
 use serde_json::json;
 
 use crate::operator::Operator;
-use crate::{PATIENCE, clusters, kubernetes, until_ready, wish};
+use crate::{TIMEOUT, clusters, kubernetes, set_spec, until_ready};
 
 /// Keys in each slot; more than one batch of a repair.
 const KEYS: usize = 600;
@@ -115,7 +115,7 @@ async fn every_state_of_a_manual_reshard_is_repaired_without_losing_a_key() {
     let (folder, kubernetes) = kubernetes(&home).await;
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client.clone(), &Arc::default(), home.path()).await;
-    wish(api, "cache", json!({"shards": 3}));
+    set_spec(api, "cache", json!({"shards": 3}));
     until_ready(api, || ()).await;
     let mut nodes = Nodes::connect(client.clone()).await;
     let tags = (0..).map(|number| format!("tag{number}"));
@@ -136,7 +136,7 @@ async fn every_state_of_a_manual_reshard_is_repaired_without_losing_a_key() {
         conditions.any(|one| one["type"] == "Ready" && one["reason"] == "SlotsNeedRepair")
     };
     while !api.read(|store| store.all(&clusters()).any(is_named)) {
-        assert!(began.elapsed() < PATIENCE, "the status does not name the slots");
+        assert!(began.elapsed() < TIMEOUT, "the status does not name the slots");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     until_ready(api, || ()).await;

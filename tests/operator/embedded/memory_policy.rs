@@ -12,7 +12,7 @@ use redis::Connection;
 use serde_json::json;
 
 use crate::operator::Operator;
-use crate::{PATIENCE, all, kubernetes, until_ready, wish};
+use crate::{TIMEOUT, all, kubernetes, set_spec, until_ready};
 
 const KEYS: usize = 600;
 const VALUE_BYTES: usize = 50_000;
@@ -57,7 +57,7 @@ async fn skewed_data_is_evened_out_by_bytes() {
         let rebalance = json!({ "policy": policy });
         json!({"shards": shards, "replicasPerShard": 0, "rebalance": rebalance})
     };
-    wish(api, "cache", spec(2, "Slots"));
+    set_spec(api, "cache", spec(2, "Slots"));
     until_ready(api, || ()).await;
     let keys = (0..).map(|number| format!("key{number}"));
     let keys: Vec<String> =
@@ -71,11 +71,11 @@ async fn skewed_data_is_evened_out_by_bytes() {
     tokio::time::sleep(Duration::from_secs(2)).await;
 
     for shards in [2, 3, 2] {
-        wish(api, "cache", spec(shards, "Memory"));
+        set_spec(api, "cache", spec(shards, "Memory"));
         until_ready(api, || ()).await;
         let began = Instant::now();
         while all(api, &TypeId::new("", "pods")).len() != shards {
-            assert!(began.elapsed() < PATIENCE);
+            assert!(began.elapsed() < TIMEOUT);
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let counts = spread(api, &keys);

@@ -10,7 +10,7 @@ use std::thread::spawn;
 
 use serde_json::{Value, json};
 
-use crate::{HOLDFAST, all, clusters, kubernetes, wish};
+use crate::{HOLDFAST, all, clusters, kubernetes, set_spec};
 
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-holdfast");
 
@@ -43,7 +43,7 @@ fn stdout(command: &mut Command) -> String {
 async fn the_api_server_is_reached_through_https_proxy_unless_it_is_exempt() {
     let home = tempfile::tempdir().unwrap();
     let (folder, kubernetes) = kubernetes(&home).await;
-    wish(&kubernetes.api, "cache", json!({"shards": 1}));
+    set_spec(&kubernetes.api, "cache", json!({"shards": 1}));
     assert_eq!(all(&kubernetes.api, &clusters())[0]["status"]["observedGeneration"], -1);
     let text = std::fs::read_to_string(&kubernetes.kubeconfig).unwrap();
     let mut config: Value = serde_norway::from_str(&text).unwrap();
@@ -80,7 +80,7 @@ async fn the_api_server_is_reached_through_https_proxy_unless_it_is_exempt() {
 async fn commands_flags_and_names_are_completed() {
     let home = tempfile::tempdir().unwrap();
     let (folder, kubernetes) = kubernetes(&home).await;
-    wish(&kubernetes.api, "cache", json!({"shards": 1}));
+    set_spec(&kubernetes.api, "cache", json!({"shards": 1}));
     let script = home.path().join("kubectl_complete-holdfast");
     std::fs::write(&script, stdout(Command::new(PLUGIN).args(["completion", "kubectl"]))).unwrap();
     for (line, expected) in [

@@ -11,7 +11,7 @@ use holdfast_api_store::{Context, DeleteOptions, Target, TypeId};
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{all, clusters, kubernetes, until_ready, wish};
+use crate::{all, clusters, kubernetes, set_spec, until_ready};
 
 /// The standard output and the standard error of a successful `status`.
 fn status(kubeconfig: &Path, args: &[&str]) -> (String, String) {
@@ -32,7 +32,7 @@ async fn status_shows_current_figures_and_marks_stale_ones() {
     let (folder, kubernetes) = kubernetes(&home).await;
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let operator = Operator::start(client, &Arc::default(), home.path()).await;
-    wish(api, "cache", json!({"shards": 1, "replicasPerShard": 1}));
+    set_spec(api, "cache", json!({"shards": 1, "replicasPerShard": 1}));
     until_ready(api, || ()).await;
     // Without an operator, the stored status stays at 0 keys.
     drop(operator);

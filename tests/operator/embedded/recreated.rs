@@ -8,7 +8,7 @@ use holdfast_api_store::{Context, DeleteOptions, Target};
 use serde_json::json;
 
 use crate::operator::Operator;
-use crate::{clusters, kubernetes, until_ready, wish};
+use crate::{clusters, kubernetes, set_spec, until_ready};
 
 /// If the predecessor's cached Secrets counted, the new object would get its own a minute late.
 #[tokio::test(flavor = "multi_thread")]
@@ -18,7 +18,7 @@ async fn nothing_that_was_read_for_a_former_object_counts_for_the_next() {
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
     let spec = json!({"shards": 1, "replicasPerShard": 0});
-    wish(api, "cache", spec.clone());
+    set_spec(api, "cache", spec.clone());
     until_ready(api, || ()).await;
     api.write(|store, now_ms| {
         let (target, context) =

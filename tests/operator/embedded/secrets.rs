@@ -13,7 +13,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use serde_json::{Value, json};
 
 use crate::operator::Operator;
-use crate::{all, clusters, kubernetes, node_ips, until_ready, wish};
+use crate::{all, clusters, kubernetes, node_ips, set_spec, until_ready};
 
 type Ca = CertifiedIssuer<'static, KeyPair>;
 
@@ -76,7 +76,7 @@ async fn no_pod_is_replaced_or_added_while_a_new_one_could_not_join() {
     let (old, new) = (ca(), ca());
     let spec = |replicas: u8, secret: &str| json!({"shards": 1, "replicasPerShard": replicas, "tls": {"secretName": secret}});
     secret(api, "a", issue(&old, &[&old], |_| ()));
-    wish(api, "cache", spec(1, "a"));
+    set_spec(api, "cache", spec(1, "a"));
     until_ready(api, || ()).await;
     let first = pods(api, "/metadata/uid");
     let templates = || all(api, &TypeId::new("apps", "statefulsets"))[0]["spec"].clone();
@@ -85,7 +85,7 @@ async fn no_pod_is_replaced_or_added_while_a_new_one_could_not_join() {
     secret(api, "a", issue(&old, &[&old], |params| params.extended_key_usages = vec![ServerAuth]));
     // A Secret that was read less than a second ago is not read again.
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    wish(api, "cache", spec(2, "a"));
+    set_spec(api, "cache", spec(2, "a"));
     until_refused(api, "Secret a: tls.crt: the extended key usage").await;
     until("a Warning event", || {
         let events = [TypeId::new("", "events"), TypeId::new("events.k8s.io", "events")];
@@ -95,13 +95,13 @@ async fn no_pod_is_replaced_or_added_while_a_new_one_could_not_join() {
     .await;
 
     secret(api, "b", issue(&new, &[&new], |_| ()));
-    wish(api, "cache", spec(1, "b"));
+    set_spec(api, "cache", spec(1, "b"));
     until_refused(api, "would not trust each other's CA").await;
     assert_eq!((pods(api, "/metadata/uid"), templates()), (first.clone(), first_template));
 
     secret(api, "a", issue(&old, &[&old, &new], |_| ()));
     secret(api, "c", issue(&new, &[&old, &new], |_| ()));
-    wish(api, "cache", spec(1, "c"));
+    set_spec(api, "cache", spec(1, "c"));
     until_ready(api, || ()).await;
     assert!(pods(api, "/metadata/uid").is_disjoint(&first));
     kubernetes.stop(&folder).await;
@@ -117,7 +117,7 @@ async fn a_password_that_ends_in_a_line_break_works_with_and_without_it() {
     secret(api, "app", json!({"password": "def\r\n"}));
     let user = json!({"name": "app", "passwordSecretRefs": [{"name": "app"}]});
     let auth = json!({"defaultUser": {"secretRef": {"name": "default"}}, "users": [user]});
-    wish(api, "cache", json!({"shards": 1, "auth": auth}));
+    set_spec(api, "cache", json!({"shards": 1, "auth": auth}));
     // Ready needs the replica to have logged in at its primary.
     until_ready(api, || ()).await;
     until("CredentialsApplied", || {
@@ -151,7 +151,7 @@ async fn the_password_moves_to_a_file_and_the_old_one_lasts_for_the_grace_period
         "volumeMounts": [{"name": "files", "mountPath": "/mnt/files"}],
     });
     let edit =
-        |auth| wish(api, "cache", json!({"shards": 1, "podTemplate": template, "auth": auth}));
+        |auth| set_spec(api, "cache", json!({"shards": 1, "podTemplate": template, "auth": auth}));
     let accepted = |user: &str, password: &str| {
         let accepts = |ip: &String| {
             let client = redis::Client::open(format!("redis://{ip}")).unwrap();
@@ -182,7 +182,7 @@ async fn a_cluster_without_a_password_replicates() {
     let (folder, kubernetes) = kubernetes(&home).await;
     let (api, client) = (&kubernetes.api, kubernetes.client().await.unwrap());
     let _operator = Operator::start(client, &Arc::default(), home.path()).await;
-    wish(api, "cache", json!({"shards": 1, "auth": {"defaultUser": {"noPassword": true}}}));
+    set_spec(api, "cache", json!({"shards": 1, "auth": {"defaultUser": {"noPassword": true}}}));
     until_ready(api, || ()).await;
     for ip in node_ips(api) {
         let client = redis::Client::open(format!("redis://{ip}")).unwrap();

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::fake_nodes::StandIns;
 use crate::operator::{Operator, Relay};
-use crate::{all, is_all_asked_for, until_ready, wish};
+use crate::{all, is_all_asked_for, set_spec, until_ready};
 
 #[derive(Default)]
 struct Connection {
@@ -72,7 +72,7 @@ async fn recovers_when_silenced(is_chosen: fn(&Connection) -> bool) {
     let relay = Arc::new(Relay::default()).listen(world.client.clone()).await;
     let (address, connections) = proxy(relay).await;
     let _operator = Operator::start_at(address, home.path());
-    wish(&api, "cache", json!({"shards": 1}));
+    set_spec(&api, "cache", json!({"shards": 1}));
     until_ready(&api, || world.start_pods(1)).await;
     let leases = TypeId::new("coordination.k8s.io", "leases");
     let term = || all(&api, &leases)[0]["spec"]["leaseTransitions"].clone();
@@ -84,7 +84,7 @@ async fn recovers_when_silenced(is_chosen: fn(&Connection) -> bool) {
     chosen.iter().for_each(|connection| connection.is_silent.store(true, Relaxed));
     let silenced = Instant::now();
 
-    wish(&api, "other", json!({"shards": 1}));
+    set_spec(&api, "other", json!({"shards": 1}));
     let services = kube::Api::<Service>::default_namespaced(world.client.clone());
     services.delete("cache", &kube::api::DeleteParams::default()).await.unwrap();
     // Timers dominate, not CPU time. An ordinary run still allows for a busy host.

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::fake_nodes::StandIns;
 use crate::operator::{Operator, shipped};
-use crate::{is_all_asked_for, until_ready, wish};
+use crate::{is_all_asked_for, set_spec, until_ready};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
@@ -18,7 +18,7 @@ async fn clusters_at_rest_cost_no_write_few_requests_and_little_memory() {
     let (mut world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
     let (api, relay) = (world.api.clone(), Arc::default());
     let operator = Operator::start(world.client.clone(), &relay, home.path()).await;
-    (0..count).for_each(|number| wish(&api, &format!("cache{number}"), json!({"shards": 3})));
+    (0..count).for_each(|number| set_spec(&api, &format!("cache{number}"), json!({"shards": 3})));
     let took = until_ready(&api, || world.start_pods(3 * count)).await;
     relay.reads.store(0, Relaxed);
     relay.writes.store(0, Relaxed);
@@ -44,7 +44,7 @@ async fn the_largest_cluster_converges() {
     let (mut world, home) = (StandIns::start().await, tempfile::tempdir().unwrap());
     let api = world.api.clone();
     let operator = Operator::start(world.client.clone(), &Arc::default(), home.path()).await;
-    wish(&api, "cache", json!({ "shards": shards }));
+    set_spec(&api, "cache", json!({ "shards": shards }));
     let took = until_ready(&api, || world.start_pods(shards)).await;
     let peak = operator.memory_mib("VmHWM");
     println!("large: {shards} shards of two pods Ready in {took:.1?}, at most {peak:.0} MiB");

@@ -15,7 +15,7 @@ use redis::Connection;
 use tokio::process::{Child, Command};
 
 use crate::fake_nodes::StandIns;
-use crate::{HOLDFAST, PATIENCE, is_all_asked_for};
+use crate::{HOLDFAST, TIMEOUT, is_all_asked_for};
 use Step::{Acquire, Fence, Look, Order};
 
 #[derive(Clone, Copy)]
@@ -67,7 +67,7 @@ fn start_node(folder: &Path) -> (Child, [Connection; 2]) {
     let client = redis::Client::open(format!("redis://holdfast:secret@127.0.0.1:{control}"));
     let client = client.unwrap();
     while let Err(e) = client.get_connection() {
-        assert!(began.elapsed() < PATIENCE, "{e}");
+        assert!(began.elapsed() < TIMEOUT, "{e}");
         std::thread::sleep(Duration::from_millis(20));
     }
     (node, [(); 2].map(|()| client.get_connection().unwrap()))
@@ -91,9 +91,9 @@ async fn no_node_obeys_a_former_leader_once_it_has_heard_a_later_one() {
         namespace: "default".into(),
         name: "holdfast".into(),
         identity: "operator".into(),
-        duration: PATIENCE,
-        renew_deadline: PATIENCE,
-        retry_period: PATIENCE,
+        duration: TIMEOUT,
+        renew_deadline: TIMEOUT,
+        retry_period: TIMEOUT,
     };
     let mut leaders: Vec<Leadership> = vec![acquire(&world.client, &settings).await];
     let (mut orders, mut runs, mut refused) = (ORDERS.iter().cycle(), 0, 0);

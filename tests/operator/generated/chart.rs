@@ -96,13 +96,13 @@ fn schema_paths(schema: &Value, at: &str, into: &mut BTreeSet<String>) {
 fn every_value_has_a_default_and_a_schema() {
     let values: Value = serde_norway::from_str(&read("values.yaml")).unwrap();
     let schema: Value = serde_json::from_str(&read("values.schema.json")).unwrap();
-    let (mut told, mut checked) = (BTreeSet::new(), BTreeSet::new());
-    paths(&values, &schema, "", &mut told);
+    let (mut reported, mut checked) = (BTreeSet::new(), BTreeSet::new());
+    paths(&values, &schema, "", &mut reported);
     schema_paths(&schema, "", &mut checked);
     // Helm itself adds this one to the values of every chart.
     checked.remove(".global");
     // Items of lists have fields of their own, which values.yaml cannot show while it is empty.
-    assert_eq!(told, checked);
+    assert_eq!(reported, checked);
 }
 
 #[test]

@@ -324,11 +324,11 @@ impl World {
             std::mem::take(&mut self.lingering).into_iter().partition(|(_, ticks)| *ticks == 0);
         self.lingering = rest;
         for (id, _) in ended {
-            let heir = self.nodes.iter().find(|(_, node)| {
+            let successor = self.nodes.iter().find(|(_, node)| {
                 node.alive && node.primary == Some(id) && node.link_up && !node.failed.contains(&id)
             });
-            if let Some(heir) = heir.map(|(heir, _)| *heir) {
-                self.promote(heir);
+            if let Some(successor) = successor.map(|(successor, _)| *successor) {
+                self.promote(successor);
             }
             let gone = !self.has_storage();
             let node = self.nodes.get_mut(&id).unwrap();

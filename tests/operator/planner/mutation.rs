@@ -116,10 +116,10 @@ impl Walk {
 
     fn edit(&mut self, field: &Field, value: Option<&Value>, looks: usize) {
         self.story += &format!("\n{} = {}, {looks} looks", field.path.join("."), json!(value));
-        self.wish(field.set(&self.world.spec, value), looks);
+        self.set_spec(field.set(&self.world.spec, value), looks);
     }
 
-    fn wish(&mut self, spec: Value, looks: usize) {
+    fn set_spec(&mut self, spec: Value, looks: usize) {
         let mut object = (*self.store.get(&Self::target("cache")).unwrap()).clone();
         object["spec"] = spec;
         let spec = match self.store.update(&Self::target("cache"), object, &Context::new(0, "t")) {
@@ -162,7 +162,7 @@ impl Walk {
             return assert!(world.pods.is_empty() && !world.volumes.is_empty(), "{story}");
         }
         assert_eq!(world.slots_with_their_key().len(), SLOTS, "{story}");
-        assert_as_wished(world, story);
+        assert_as_desired(world, story);
         assert_eq!(state(world), state(&made(&world.spec)), "{story}");
     }
 
@@ -177,7 +177,7 @@ impl Walk {
         self.story += "\nand back";
         let others = |c: &Counts| (c.refused, c.invalid, c.waiting_for_a_person, c.not_lived);
         let before = others(&self.counts);
-        self.wish(good, LOOKS_MAX);
+        self.set_spec(good, LOOKS_MAX);
         assert_eq!(others(&self.counts), before, "{}", self.story);
     }
 }
@@ -190,7 +190,7 @@ fn asks_for_loss(spec: &Value) -> bool {
 /// Whether the plan is blocked for a reason that follows from the spec itself.
 fn is_blocked(world: &World, plan: &Plan) -> bool {
     let spec = &world.spec;
-    let is_wished = |reason| match reason {
+    let is_desired = |reason| match reason {
         WaitingFor::NoReplica => spec["replicasPerShard"] == 0,
         WaitingFor::Approval => spec["update"]["primary"] == "Supervised",
         WaitingFor::Rebalance => spec["rebalance"]["policy"] == "Manual",
@@ -205,7 +205,7 @@ fn is_blocked(world: &World, plan: &Plan) -> bool {
         WaitingFor::PodRunning => spec["image"]["tag"] == "missing",
         _ => false,
     };
-    plan.steps.is_empty() && plan.waiting_on.iter().any(|waiting| is_wished(waiting.reason))
+    plan.steps.is_empty() && plan.waiting_on.iter().any(|waiting| is_desired(waiting.reason))
 }
 
 /// Reconciles until done or blocked, at most `looks` times. Returns the remaining plan.
@@ -243,14 +243,14 @@ fn state(world: &World) -> Vec<String> {
     objects.chain(pods).chain([world.has_finalizer.to_string()]).collect()
 }
 
-fn assert_as_wished(world: &World, story: &str) {
+fn assert_as_desired(world: &World, story: &str) {
     let spec = &world.spec;
     let count = |field: &str| spec[field].as_u64().unwrap() as usize;
     let alive = || world.nodes.values().filter(|node| node.alive);
     let owners = alive().filter(|node| !node.slots.is_empty()).count();
     let replicas = alive().filter(|node| node.link_up).count();
-    let wished = (count("shards"), count("shards") * count("replicasPerShard"));
-    assert_eq!((owners, replicas), wished, "{story}");
+    let in_spec = (count("shards"), count("shards") * count("replicasPerShard"));
+    assert_eq!((owners, replicas), in_spec, "{story}");
     assert_eq!(world.pods.len(), owners + replicas, "{story}");
     for (switch, kind) in [
         ("/podDisruptionBudget/enabled", Kind::PodDisruptionBudget),
@@ -263,9 +263,10 @@ fn assert_as_wished(world: &World, story: &str) {
     let objects = json!(world.objects.values().collect::<Vec<_>>()).to_string();
     for pod in world.pods.values() {
         for &(field, place) in IN_PODS {
-            let [wish, has] = [spec.pointer(field), pod.template.pointer(place)];
+            let [requested, has] = [spec.pointer(field), pod.template.pointer(place)];
             let has = has.map_or(json!({}), |has| json!({ field: has }));
-            let is_met = wish.is_none_or(|wish| is_within(&json!({ field: wish }), &has));
+            let is_met =
+                requested.is_none_or(|requested| is_within(&json!({ field: requested }), &has));
             assert!(is_met, "{story}\na pod has {has}");
         }
         let all = format!("{}{objects}", pod.template);
@@ -341,7 +342,7 @@ fn leave_to_restart_primaries_without_replicas_is_none_for_one_whose_replica_is_
     walk.begin(&world);
     let mut spec = world.spec.clone();
     spec["podTemplate"] = json!({"labels": {"team": "a"}});
-    walk.wish(spec, LOOKS_MAX);
+    walk.set_spec(spec, LOOKS_MAX);
     assert_eq!(walk.counts.transitions, 1);
 }
 
@@ -360,7 +361,7 @@ fn a_shard_that_has_no_slots_yet_is_updated_and_shrinks() {
         ] {
             let mut spec = walk.world.spec.clone();
             spec[field] = value;
-            walk.wish(spec, LOOKS_MAX);
+            walk.set_spec(spec, LOOKS_MAX);
             // The plan always waits for the user, so `live` returns early.
             for _ in 0..50 {
                 walk.world.tick();

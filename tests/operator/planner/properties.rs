@@ -13,29 +13,29 @@ use crate::script::{plan_of, say, show};
 /// An event between two reconciles.
 #[derive(Clone, Debug)]
 enum Happening {
-    Wish { shards: u16, replicas: u16 },
+    Resize { shards: u16, replicas: u16 },
     Image(u8),
     Restart(usize),
     DeletePod(usize),
     OperatorRestarts,
-    MadeAnew,
+    Recreated,
     Looks(u8),
 }
 
 fn happening() -> impl Strategy<Value = Happening> {
     prop_oneof![
         2 => (1..=4_u16, 0..=2_u16)
-            .prop_map(|(shards, replicas)| Happening::Wish { shards, replicas }),
+            .prop_map(|(shards, replicas)| Happening::Resize { shards, replicas }),
         1 => (0..3_u8).prop_map(Happening::Image),
         2 => (0..32_usize).prop_map(Happening::Restart),
         2 => (0..32_usize).prop_map(Happening::DeletePod),
         1 => Just(Happening::OperatorRestarts),
-        1 => Just(Happening::MadeAnew),
+        1 => Just(Happening::Recreated),
         4 => (1..12_u8).prop_map(Happening::Looks),
     ]
 }
 
-fn wish(shards: u16, replicas: u16, image: u8) -> Value {
+fn set_spec(shards: u16, replicas: u16, image: u8) -> Value {
     json!({
         "shards": shards,
         "replicasPerShard": replicas,
@@ -83,7 +83,7 @@ fn happen(world: &mut World, happening: &Happening, image: &mut u8) {
         (!names.is_empty()).then(|| names[n % names.len()].clone())
     };
     match happening {
-        Happening::Wish { shards, replicas } => world.spec = wish(*shards, *replicas, *image),
+        Happening::Resize { shards, replicas } => world.spec = set_spec(*shards, *replicas, *image),
         Happening::Image(tag) => {
             *image = *tag;
             world.spec["image"]["tag"] = json!(format!("v{tag}"));
@@ -101,7 +101,7 @@ fn happen(world: &mut World, happening: &Happening, image: &mut u8) {
             }
         }
         Happening::OperatorRestarts => world.restart_operator(),
-        Happening::MadeAnew => world.make_anew(),
+        Happening::Recreated => world.recreate(),
         Happening::Looks(count) => {
             for _ in 0..*count {
                 let plan = plan_of(world);
@@ -149,9 +149,9 @@ proptest! {
         choices in prop::collection::vec(any::<prop::sample::Index>(), 64),
         has_arbiters: bool,
     ) {
-        let mut world = World::new(wish(shards, replicas, 0));
+        let mut world = World::new(set_spec(shards, replicas, 0));
         world.arbiters.is_supported = has_arbiters;
-        for spec in [wish(shards, replicas, 0), wish(then_shards, then_replicas, 1)] {
+        for spec in [set_spec(shards, replicas, 0), set_spec(then_shards, then_replicas, 1)] {
             world.spec = spec;
             let mut looks = 0;
             loop {
@@ -178,7 +178,7 @@ proptest! {
         happenings in prop::collection::vec(happening(), 1..12),
         has_arbiters: bool,
     ) {
-        let mut world = World::new(wish(3, 1, 0));
+        let mut world = World::new(set_spec(3, 1, 0));
         world.arbiters.is_supported = has_arbiters;
         converge(&mut world, 100);
         world.write();
@@ -197,7 +197,7 @@ proptest! {
 
     #[test]
     fn the_same_facts_give_the_same_plan(happenings in prop::collection::vec(happening(), 1..8)) {
-        let mut world = World::new(wish(2, 1, 0));
+        let mut world = World::new(set_spec(2, 1, 0));
         let mut image = 0;
         for happening in &happenings {
             happen(&mut world, happening, &mut image);
@@ -218,7 +218,7 @@ proptest! {
         shards in 1..=4_u16,
         replicas in 0..=2_u16,
     ) {
-        let mut world = World::new(wish(3, 1, 0));
+        let mut world = World::new(set_spec(3, 1, 0));
         converge(&mut world, 100);
         world.write();
         let mut image = 0;
@@ -231,7 +231,7 @@ proptest! {
         let pod = world.pods.get_mut(&name).unwrap();
         pod.silenced = true;
         let (uid, shard) = (pod.uid.clone(), pod.shard);
-        world.spec = wish(shards, replicas, image);
+        world.spec = set_spec(shards, replicas, image);
         for _ in 0..60 {
             let is_there = world.pods.get(&name).is_some_and(|pod| pod.uid == uid);
             let plan = plan_of(&mut world);

@@ -75,7 +75,7 @@ fn perform(world: &mut World, command: &str) -> String {
         "delete-all-pods" => world.pods.values_mut().for_each(|pod| pod.deleting = true),
         "lose-machine" => world.lose_machine(rest),
         "make-anew" => {
-            world.make_anew();
+            world.recreate();
             world.spec = serde_norway::from_str(rest).unwrap();
         }
         // Recreates the object before Kubernetes has garbage collected the Secrets.
@@ -83,7 +83,7 @@ fn perform(world: &mut World, command: &str) -> String {
             let mut secrets = world.objects.clone();
             secrets.retain(|(kind, _), _| *kind == Kind::Secret);
             secrets.values_mut().for_each(|live| live["is_left_behind"] = true.into());
-            world.make_anew();
+            world.recreate();
             world.objects = secrets;
         }
         "collect-garbage" => world.objects.retain(|_, live| live["is_left_behind"] != true),

@@ -35,19 +35,20 @@ pub(crate) fn at_rest(spec: Value) -> World {
 #[test]
 fn progress_is_that_of_the_whole_scale_out_and_never_goes_back() {
     let all = statuses(&mut at_rest(json!({"shards": 2})), json!({"shards": 4}));
-    let told: Vec<Operation> = all.into_iter().filter_map(|status| status.operation).collect();
-    let percents: Vec<i32> = told.iter().filter_map(|told| told.progress_percent).collect();
+    let reported: Vec<Operation> = all.into_iter().filter_map(|status| status.operation).collect();
+    let percents: Vec<i32> =
+        reported.iter().filter_map(|reported| reported.progress_percent).collect();
     assert!(percents.is_sorted() && percents[0] == 0 && percents.contains(&50), "{percents:?}");
-    let half = told.iter().find(|told| told.progress == "50%").unwrap();
+    let half = reported.iter().find(|reported| reported.progress == "50%").unwrap();
     assert_eq!(
         (half.slots_total, half.bytes_total, half.bytes_moved),
         (8192, 8_192_000, 4_096_000)
     );
-    assert_eq!((&half.started_at, &*half.eta), (&told[0].started_at, "10s"));
+    assert_eq!((&half.started_at, &*half.eta), (&reported[0].started_at, "10s"));
 }
 
 #[test]
-fn options_and_users_are_told_as_in_force_only_when_every_node_has_them() {
+fn options_and_users_are_reported_as_in_force_only_when_every_node_has_them() {
     let mut world = at_rest(json!({"shards": 1}));
     world.passwords.insert("a".into(), "1".into());
     let users = json!([{"name": "app", "passwordSecretRefs": [{"name": "a"}]}]);
@@ -79,7 +80,7 @@ fn a_deletion_does_not_wait_for_ever_for_pods_that_never_end() {
 }
 
 #[test]
-fn events_tell_of_a_new_primary_and_name_nodes_by_their_pods() {
+fn events_report_a_new_primary_and_name_nodes_by_their_pods() {
     let mut world = at_rest(json!({"shards": 1}));
     let mut object = world.object();
     object.status = statuses(&mut world, json!({"shards": 1})).pop();
@@ -96,11 +97,13 @@ fn events_tell_of_a_new_primary_and_name_nodes_by_their_pods() {
 }
 
 #[test]
-fn an_update_tells_when_it_will_end() {
-    let wish = json!({"shards": 2, "image": {"tag": "2"}});
-    let all = statuses(&mut at_rest(json!({"shards": 2})), wish);
-    let mut told = all.into_iter().filter_map(|status| status.operation);
-    assert!(told.any(|told| told.kind == "Update" && told.progress == "50%" && told.eta == "10s"));
+fn an_update_reports_when_it_will_end() {
+    let requested = json!({"shards": 2, "image": {"tag": "2"}});
+    let all = statuses(&mut at_rest(json!({"shards": 2})), requested);
+    let mut reported = all.into_iter().filter_map(|status| status.operation);
+    assert!(reported.any(|reported| reported.kind == "Update"
+        && reported.progress == "50%"
+        && reported.eta == "10s"));
 }
 
 /// A replica that got a certificate from the wrong CA can reach no other node. After the change is

@@ -71,12 +71,12 @@ impl World {
         &mut self,
         host: HostId,
         life: u32,
-        wish: &holdfast_cluster::Connect,
+        requested: &holdfast_cluster::Connect,
     ) -> Result<(), String> {
         if self.hosts[host].life != life {
             return Ok(());
         }
-        let (ip, link) = (wish.address.ip(), wish.link);
+        let (ip, link) = (requested.address.ip(), requested.link);
         let target = self.hosts.iter().position(|other| other.ip == ip);
         let Some(target) = target.filter(|target| self.network.reaches(host, *target)) else {
             return self.give(host, life, Event::ConnectFailed { link, refused: false });
@@ -84,7 +84,7 @@ impl World {
         if self.hosts[target].node.is_none() {
             return self.give(host, life, Event::ConnectFailed { link, refused: true });
         }
-        if wish.address.port() != self.config.bus_port {
+        if requested.address.port() != self.config.bus_port {
             // A probe of a client port: the process is listening.
             let local_ip = self.hosts[host].ip;
             return self.give(host, life, Event::Connected { link, local_ip });

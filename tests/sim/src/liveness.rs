@@ -83,24 +83,24 @@ fn cut_pair(world: &mut World) -> Result<(), String> {
 /// An invariant was violated.
 pub fn usurped(world: &mut World) -> Result<(), String> {
     let hosts = world.hosts.len();
-    let primaries: Vec<HostId> = (0..hosts).filter(|host| has_heir(world, *host)).collect();
+    let primaries: Vec<HostId> = (0..hosts).filter(|host| has_successor(world, *host)).collect();
     let Some(primary) = world.dice.one_of(&primaries).copied() else { return Ok(()) };
-    let Some(heir) = (0..hosts).find(|other| is_heir(world, *other, primary)) else {
+    let Some(successor) = (0..hosts).find(|other| is_successor(world, *other, primary)) else {
         return Ok(());
     };
     world.coverage.fault("takeover from a live primary");
-    world.network.cut(primary, heir);
-    world.network.cut(heir, primary);
-    world.tell(heir, ClusterCommand::Failover(FailoverKind::Force))?;
+    world.network.cut(primary, successor);
+    world.network.cut(successor, primary);
+    world.tell(successor, ClusterCommand::Failover(FailoverKind::Force))?;
     let until = world.now + 500;
-    while world.now < until && world.hosts[heir].owns == 0 {
+    while world.now < until && world.hosts[successor].owns == 0 {
         world.run_until(world.now + 1)?;
     }
     match world.dice.index(3) {
         0 => {}
         1 => {
             let mut near: Vec<bool> = (0..hosts).map(|_| world.dice.percent(50)).collect();
-            (near[primary], near[heir]) = (true, false);
+            (near[primary], near[successor]) = (true, false);
             for from in 0..hosts {
                 for to in (0..hosts).filter(|to| near[*to] != near[from]) {
                     world.network.cut(from, to);
@@ -109,7 +109,7 @@ pub fn usurped(world: &mut World) -> Result<(), String> {
         }
         _ => {
             world.network.isolate(primary, false);
-            for other in (0..hosts).filter(|other| ![primary, heir].contains(other)) {
+            for other in (0..hosts).filter(|other| ![primary, successor].contains(other)) {
                 world.crash(other, true);
                 world.start(other)?;
             }
@@ -169,7 +169,7 @@ pub fn minority_lost(world: &mut World) -> Result<(), String> {
     let Some(kind) = world.dice.one_of(&LOSSES).copied() else { return Ok(()) };
     let voters = world.hosts.iter().filter(|host| host.owns != 0).count();
     let mut victims: Vec<HostId> =
-        (0..world.hosts.len()).filter(|host| has_heir(world, *host)).collect();
+        (0..world.hosts.len()).filter(|host| has_successor(world, *host)).collect();
     let arbiters: Vec<HostId> = (0..world.hosts.len())
         .filter(|host| world.hosts[*host].is_arbiter && !world.hosts[*host].is_retired)
         .collect();
@@ -211,13 +211,13 @@ pub fn minority_lost(world: &mut World) -> Result<(), String> {
     world.run_until(world.now + 1000)
 }
 
-fn has_heir(world: &World, host: HostId) -> bool {
+fn has_successor(world: &World, host: HostId) -> bool {
     let owns = world.hosts[host].owns != 0;
-    owns && (0..world.hosts.len()).any(|other| is_heir(world, other, host))
+    owns && (0..world.hosts.len()).any(|other| is_successor(world, other, host))
 }
 
 /// True if `host` is an in-sync replica of `primary`.
-pub(crate) fn is_heir(world: &World, host: HostId, primary: HostId) -> bool {
+pub(crate) fn is_successor(world: &World, host: HostId, primary: HostId) -> bool {
     let (place, id) = (&world.hosts[host], world.hosts[primary].id);
     let follows = matches!(place.role, RoleChange::ReplicaOf { id: of, .. } if of == id);
     follows && place.copy_of == Some(id) && place.link_up

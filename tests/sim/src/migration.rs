@@ -19,7 +19,7 @@ use holdfast_cluster::{ClusterCommand, Reply, TransitChange};
 use holdfast_wire::slot::SlotSet;
 
 use crate::acked_writes::bits;
-use crate::liveness::{is_heir, silence_ms};
+use crate::liveness::{is_successor, silence_ms};
 use crate::network::HostId;
 use crate::replication::{SAMPLES, samples_in};
 use crate::world::{Due, START_MS, World};
@@ -56,7 +56,7 @@ struct Move {
     slots: SlotSet,
     course: SourceState,
     /// The incarnation of the source that `course` belongs to.
-    course_life: u32,
+    course_incarnation: u32,
     asked: Option<(Question, u64)>,
     /// The highest epoch for the claim, once the permission is durable.
     leave: Option<u64>,
@@ -66,7 +66,7 @@ struct Move {
     arrival: Option<TargetState>,
     claim: Option<u64>,
     /// The tokens of pending outcome queries from the source's replicas.
-    heirs: BTreeMap<HostId, u64>,
+    successors: BTreeMap<HostId, u64>,
 }
 
 /// Migrates some slots and injects faults. At the end all hosts run and the migration is over.
@@ -171,14 +171,14 @@ impl Move {
             samples,
             slots,
             course: SourceState::Flowing,
-            course_life: lives[0],
+            course_incarnation: lives[0],
             asked: None,
             leave: None,
             gone_since: None,
             take: None,
             arrival: Some(TargetState::Flowing),
             claim: None,
-            heirs: BTreeMap::new(),
+            successors: BTreeMap::new(),
         };
         if world.verbose {
             let now = world.now - START_MS;
@@ -227,7 +227,7 @@ impl Move {
             world.run_until(world.now + look_ms)?;
             self.at_source(world)?;
             self.at_target(world)?;
-            self.at_heirs(world)?;
+            self.at_successors(world)?;
         }
         Ok(())
     }
@@ -249,7 +249,7 @@ impl Move {
         if !place.runs(world.now) {
             return Ok(());
         }
-        if std::mem::replace(&mut self.course_life, place.life) != place.life {
+        if std::mem::replace(&mut self.course_incarnation, place.life) != place.life {
             self.course = if place.closed == 0 { SourceState::Stayed } else { SourceState::Bound };
             (self.asked, self.gone_since) = (None, None);
         }
@@ -319,7 +319,8 @@ impl Move {
         bits(self.samples).for_each(|at| target.lists.take_in(at, &lists));
         (target.keys, target.has_data_mark) = (1, true);
         let world = &*world;
-        let replicas = |of| (0..world.hosts.len()).filter(move |host| is_heir(world, *host, of));
+        let replicas =
+            |of| (0..world.hosts.len()).filter(move |host| is_successor(world, *host, of));
         let has_it = |host: HostId| bits(self.samples).all(|at| world.hosts[host].lists.has(at));
         let knows = |host: HostId| !world.hosts[host].heard.leaving.is_empty();
         match self.course {
@@ -349,13 +350,13 @@ impl Move {
         let Some(mut arrival) = self.arrival.filter(|_| place.runs(world.now)) else {
             return Ok(());
         };
-        let is_anew = place.life != self.lives[1];
+        let is_restarted = place.life != self.lives[1];
         if place.owns & self.samples != 0 {
             self.arrival = None;
             return Ok(());
         }
         // A TAKE that was sent arrives even if the source has since died.
-        let passes = self.passes(world) && !is_anew;
+        let passes = self.passes(world) && !is_restarted;
         if let Some((_, epoch_max)) = self.take.take_if(|(at, _)| passes && *at <= world.now)
             && arrival.take()
         {
@@ -366,7 +367,7 @@ impl Move {
         let has_lost = self.claim.and_then(|token| world.answers.remove(&token)).is_some();
         let is_left = self.is_hung_up(world) && self.take.is_none();
         self.arrival = Some(arrival);
-        if is_anew || has_lost || (is_left && arrival.abandoned() == Verdict::Drop) {
+        if is_restarted || has_lost || (is_left && arrival.abandoned() == Verdict::Drop) {
             self.arrival = None;
             world.hosts[self.target].lists.delete(self.samples);
             world.tell(self.target, self.transit(TransitChange::Clean))?;
@@ -374,19 +375,19 @@ impl Move {
         Ok(())
     }
 
-    fn at_heirs(&mut self, world: &mut World) -> Result<(), String> {
+    fn at_successors(&mut self, world: &mut World) -> Result<(), String> {
         for host in 0..world.hosts.len() {
             let wants = |routing: &holdfast_cluster::SlotMap| routing.transit.wants_outcome;
             if !world.hosts[host].routing.as_deref().is_some_and(wants) {
                 continue;
             }
-            match self.heirs.get(&host).map(|token| world.answers.remove(token)) {
+            match self.successors.get(&host).map(|token| world.answers.remove(token)) {
                 Some(None) => {}
                 Some(Some(Ok(_))) => {
-                    self.heirs.remove(&host);
+                    self.successors.remove(&host);
                     world.tell(host, self.transit(TransitChange::Stay))?;
                 }
-                _ => _ = self.heirs.insert(host, world.tell(host, self.question(world))?),
+                _ => _ = self.successors.insert(host, world.tell(host, self.question(world))?),
             }
         }
         Ok(())

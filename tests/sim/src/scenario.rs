@@ -113,7 +113,7 @@ fn draw_small(dice: &mut SimRng, mutant: Option<Mutant>) -> (Shape, Config) {
 /// The first invariant that was violated.
 pub fn simulate(seed: u64, mutant: Option<Mutant>, verbose: bool) -> Result<Coverage, Failure> {
     let (mut world, shape) = prepare(seed, mutant, verbose, false);
-    let lived = whole_life(&mut world, &shape);
+    let lived = whole_lifecycle(&mut world, &shape);
     conclude(world, lived)
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn conclude(mut world: World, lived: Result<(), String>) -> Result<Co
     }
 }
 
-fn whole_life(world: &mut World, shape: &Shape) -> Result<(), String> {
+fn whole_lifecycle(world: &mut World, shape: &Shape) -> Result<(), String> {
     form(world, shape)?;
     let mut end_ms = 0;
     for (at, fault) in faults::plan(&mut world.dice, shape.safety_ms, shape.lasts_ms_max) {

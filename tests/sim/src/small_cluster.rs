@@ -16,7 +16,7 @@ use holdfast_wire::voters::{ARBITERS, arbiters};
 
 use crate::coverage::Coverage;
 use crate::host::Host;
-use crate::liveness::{self, is_heir};
+use crate::liveness::{self, is_successor};
 use crate::network::{HOSTS_MAX, HostId};
 use crate::replication::SAMPLES;
 use crate::scenario::{self, Failure, HEAL_TIMEOUTS_MAX, Shape, become_whole};
@@ -38,11 +38,11 @@ pub fn simulate_small(
     verbose: bool,
 ) -> Result<Coverage, Failure> {
     let (mut world, shape) = scenario::prepare(seed, mutant, verbose, true);
-    let lived = whole_life(&mut world, &shape);
+    let lived = whole_lifecycle(&mut world, &shape);
     scenario::conclude(world, lived)
 }
 
-fn whole_life(world: &mut World, shape: &Shape) -> Result<(), String> {
+fn whole_lifecycle(world: &mut World, shape: &Shape) -> Result<(), String> {
     world.voter_checks.are_leases_off = shape.primaries < 3;
     scenario::form(world, shape)?;
     let mut operator = Operator { arbiters: Vec::new(), lasts_ms_max: shape.lasts_ms_max };
@@ -171,7 +171,7 @@ impl Operator {
             data_hosts(world).into_iter().all(knows_all)
         })?;
         world.command(replica, ClusterCommand::Replicate(id))?;
-        scenario::wait(world, "new replica", |world| is_heir(world, replica, primary))?;
+        scenario::wait(world, "new replica", |world| is_successor(world, replica, primary))?;
         become_whole(world, 0).map(|()| primary)
     }
 
@@ -261,7 +261,8 @@ impl Operator {
         }
         if lags(world, host) {
             world.tell(host, ClusterCommand::Voters(desired))?;
-            let has_primary = (0..world.hosts.len()).any(|primary| is_heir(world, host, primary));
+            let has_primary =
+                (0..world.hosts.len()).any(|primary| is_successor(world, host, primary));
             if has_primary && !world.voter_checks.are_leases_off && world.dice.percent(20) {
                 faults::fail_over(world, host, FailoverKind::Force)?;
             }

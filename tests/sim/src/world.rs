@@ -155,7 +155,7 @@ impl World {
             Due::Wake(host, life) => self.wake(host, life),
             Due::GoOn(host, life) => self.go_on(host, life),
             Due::Arrive(conn, side) => self.arrive(conn, side),
-            Due::Connect(host, life, wish) => self.connect(host, life, &wish),
+            Due::Connect(host, life, requested) => self.connect(host, life, &requested),
             Due::Hangup(end) => {
                 if self.hosts[end.host].links.remove(&end.link).is_none() {
                     return Ok(());
@@ -163,10 +163,10 @@ impl World {
                 self.give(end.host, end.life, Event::Closed { link: end.link, reset: true })
             }
             Due::Disk(host, life, persist) => self.disk(host, life, *persist),
-            Due::Resolve(host, life, wish) => {
-                let found = self.hosts.iter().find(|other| other.id == wish.node);
+            Due::Resolve(host, life, requested) => {
+                let found = self.hosts.iter().find(|other| other.id == requested.node);
                 let ip = found.filter(|other| other.node.is_some()).map(|other| other.ip);
-                self.give(host, life, Event::Resolved { node: wish.node, ip })
+                self.give(host, life, Event::Resolved { node: requested.node, ip })
             }
             Due::Replicate => {
                 self.after(self.replicate_ms, Due::Replicate);
@@ -271,9 +271,9 @@ impl World {
         if let Some(persist) = ready.persist {
             self.write(host, life, persist);
         }
-        for wish in ready.connect {
+        for requested in ready.connect {
             let ms = self.dice.between(1, self.latency_ms_max);
-            self.after(ms, Due::Connect(host, life, Box::new(wish)));
+            self.after(ms, Due::Connect(host, life, Box::new(requested)));
         }
         let durable = self.hosts[host].durable_ticket;
         for send in ready.send {
@@ -288,9 +288,9 @@ impl World {
         for link in ready.close {
             self.hang_up(host, link);
         }
-        for wish in ready.resolve {
+        for requested in ready.resolve {
             let ms = self.dice.between(2, 300);
-            self.after(ms, Due::Resolve(host, life, Box::new(wish)));
+            self.after(ms, Due::Resolve(host, life, Box::new(requested)));
         }
         if !ready.answers.is_empty() {
             self.hosts[host].held_answers.extend(ready.answers);

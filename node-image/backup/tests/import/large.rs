@@ -9,7 +9,7 @@ use holdfast_wire::resp::request::encode_into;
 use crate::every_write::send_all;
 use crate::harness::{Import, Source};
 
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 const BATCH_KEYS: usize = 100_000;
 const KEYS_PER_ELEMENT: usize = 500;
 
@@ -42,7 +42,7 @@ fn many_keys_and_a_large_one_need_one_copy_under_timeouts_and_every_write() {
     let mut import = Import::start_with(3, &config, Job::Import(source.job()));
 
     let started = Instant::now();
-    poll(PATIENCE, || import.state()?.lag).expect("the import follows");
+    poll(TIMEOUT, || import.state()?.lag).expect("the import follows");
     let copy_time = started.elapsed();
     assert_eq!(import.keys(), keys as u64 + 1);
     // FLUSHALL is among the writes, so the keys come a second time, through the stream.
@@ -55,7 +55,7 @@ fn many_keys_and_a_large_one_need_one_copy_under_timeouts_and_every_write() {
     import.instructions.cutover = Some(request);
     let is_over =
         || import.state().filter(|it| it.load.is_finished || it.refused_cutover.is_some());
-    assert_eq!(poll(PATIENCE, is_over).expect("the cutover ends").refused_cutover, None);
+    assert_eq!(poll(TIMEOUT, is_over).expect("the cutover ends").refused_cutover, None);
     let (summary, cutover_time) = (import.open(), started.elapsed());
 
     assert_eq!((import.copies(), source.info("sync_full")), (1, "1".to_owned()));

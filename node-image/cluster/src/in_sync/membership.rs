@@ -167,7 +167,7 @@ impl Node {
 
     pub(super) fn desired_members(&self, record: &Record) -> Vec<Member> {
         // A primary without a lease may be about to be replaced, and must leave a successor.
-        if !self.leases.shown.allows(self.now) && self.owns_as_told() {
+        if !self.leases.shown.allows(self.now) && self.owns_as_reported() {
             return record.members.clone();
         }
         let Membership { joiners, resigned, .. } = &self.in_sync.membership;

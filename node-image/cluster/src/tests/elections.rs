@@ -137,11 +137,11 @@ fn a_replica_brings_stock_voters_the_news_and_asks_once() {
         [3, 6].iter().any(|at| net.node(1).slots.has_slots(net.id(*at)))
     });
     assert!(took < 200, "{took} ms");
-    let heir = if net.node(3).is_primary() { 3 } else { 6 };
-    assert_eq!(net.id(heir), net.id(3).min(net.id(6)), "of two that are level the smaller id");
+    let successor = if net.node(3).is_primary() { 3 } else { 6 };
+    assert_eq!(net.id(successor), net.id(3).min(net.id(6)), "of two that are level the smaller id");
     let said: Vec<&Body> = net.sent[from - 50..]
         .iter()
-        .filter(|(_, at, _)| *at == heir)
+        .filter(|(_, at, _)| *at == successor)
         .map(|(_, _, packet)| &packet.body)
         .filter(|body| matches!(body, Body::Fail(_) | Body::VoteRequest))
         .collect();
@@ -270,7 +270,7 @@ fn force_and_takeover_need_less() {
 }
 
 #[test]
-fn a_lame_primary_is_replaced_also_when_it_is_the_only_voter() {
+fn a_dataless_primary_is_replaced_also_when_it_is_the_only_voter() {
     for primaries in [1, 2, 3] {
         let mut net = Net::cluster(primaries, 1);
         let new = net.id(primaries);
@@ -304,7 +304,7 @@ fn a_primary_that_leaves_hands_over_first() {
 }
 
 #[test]
-fn a_primary_without_an_heir_and_a_replica_leave_at_once() {
+fn a_primary_without_a_successor_and_a_replica_leave_at_once() {
     let mut net = Net::cluster(3, 1);
     net.feed(3, Event::Leave { deadline_ms: 5000 });
     assert_eq!(net.hosts[3].hand_over, Some(SwitchoverResult::Done));
@@ -330,7 +330,7 @@ fn a_replica_that_shall_not_fail_over_takes_no_hand_over_either() {
 }
 
 #[test]
-fn a_win_is_told_to_nobody_before_it_is_durable() {
+fn a_win_is_reported_to_nobody_before_it_is_durable() {
     let mut net = Net::cluster(3, 1);
     let new = net.id(3);
     net.hosts[3].disk_ms = 100;
@@ -373,7 +373,7 @@ fn an_epoch_is_never_lower_on_disk_than_before() {
 }
 
 #[test]
-fn a_lame_primary_whose_slots_are_taken_away_is_an_empty_primary() {
+fn a_dataless_primary_whose_slots_are_taken_away_is_an_empty_primary() {
     let mut net = Net::cluster(1, 0);
     net.kill(0);
     net.start(0);
@@ -401,8 +401,8 @@ fn a_new_primary_gives_no_vote_in_an_epoch_that_its_predecessor_may_have_voted_i
     let mut net = Net::cluster(3, 1);
     net.kill(0);
     net.run_until("the successor is let in", |net| {
-        let heir = net.node(3);
-        heir.is_primary() && !heir.leases.entering
+        let successor = net.node(3);
+        successor.is_primary() && !successor.leases.entering
     });
     assert_eq!(net.node(3).last_vote_epoch(), net.node(3).current_epoch);
 }

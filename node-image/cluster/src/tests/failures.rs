@@ -60,7 +60,7 @@ fn a_primary_without_replicas_that_comes_back_is_forgiven_at_once() {
 }
 
 #[test]
-fn dead_by_the_operators_word_counts_for_that_life_only() {
+fn dead_by_the_operators_word_counts_for_that_incarnation_only() {
     let mut net = Net::cluster(3, 0);
     let id = net.id(2);
     let (boot, epoch) = (net.node(2).config().boot_id, net.node(2).config_epoch);
@@ -91,14 +91,14 @@ fn suspicions_travel_in_gossip() {
     let dead = net.id(2);
     net.kill(2);
     net.run(20);
-    let told = net.sent.iter().any(|(_, at, packet)| match &packet.body {
+    let reported = net.sent.iter().any(|(_, at, packet)| match &packet.body {
         Body::Ping(beat) => beat
             .gossip
             .iter()
             .any(|entry| *at == 0 && entry.node == dead && entry.flags & flags::PFAIL != 0),
         _ => false,
     });
-    assert!(told);
+    assert!(reported);
 }
 
 /// A FAIL packet from a partitioned, replaced primary arrives when the network heals. Accepting it
@@ -118,7 +118,7 @@ fn an_accusation_from_an_earlier_epoch_does_not_fail_a_primary_that_answers() {
 
 /// A replica that restarts with its primary marked FAIL in nodes.conf must not broadcast that.
 #[test]
-fn a_failure_that_is_only_remembered_is_not_told_again() {
+fn a_failure_that_is_only_remembered_is_not_reported_again() {
     let mut net = Net::cluster(3, 1);
     let primary = net.id(0).to_string();
     net.kill(3);

@@ -11,7 +11,7 @@ const FORMER: ClusterId = ClusterId([7; 20]);
 const PRESENT: ClusterId = ClusterId([9; 20]);
 
 /// Restarts all hosts as nodes of another cluster.
-fn made_anew(mut net: Net) -> Net {
+fn recreated(mut net: Net) -> Net {
     for at in 0..net.hosts.len() {
         net.kill(at);
         net.hosts[at].config.cluster_id = Some(PRESENT);
@@ -24,7 +24,7 @@ fn made_anew(mut net: Net) -> Net {
 fn a_volume_of_another_cluster_says_and_changes_nothing_until_it_is_adopted() {
     let mut net = Net::cluster(3, 1);
     let (id, slots) = (net.id(0), share(0, 3).ranges());
-    net = made_anew(net);
+    net = recreated(net);
     let disks = |net: &Net| net.hosts.iter().map(|host| host.disk.clone()).collect::<Vec<_>>();
     let (before, said) = (disks(&net), net.sent.len());
     net.run(30_000);
@@ -54,7 +54,7 @@ fn a_volume_of_another_cluster_says_and_changes_nothing_until_it_is_adopted() {
 fn nobody_meets_a_node_whose_volume_belongs_to_another_cluster() {
     let mut net = Net::cluster(3, 0);
     net.hosts[2].disk = None;
-    net = made_anew(net);
+    net = recreated(net);
     net.ok(2, meet(0));
     net.run(30_000);
     assert!(net.node(2).peers.is_empty() && net.node(2).foreign_volume().is_none());
@@ -68,7 +68,7 @@ fn a_file_that_names_no_cluster_is_taken_for_this_ones() {
         let text = host.disk.take().unwrap();
         host.disk = Some(text.replace(&format!(" clusterId {FORMER}"), ""));
     }
-    net = made_anew(net);
+    net = recreated(net);
     net.run_until("ok again", |net| net.nodes().all(|node| node.health.ok));
     assert!(net.hosts.iter().all(|host| {
         host.disk.as_ref().is_some_and(|text| text.contains(&format!(" clusterId {PRESENT}")))

@@ -43,7 +43,7 @@ fn nodes_of_different_cluster_ids_never_join_and_it_is_counted() {
 }
 
 #[test]
-fn the_door_for_foreign_nodes_lets_in_who_has_no_id_but_never_another_id() {
+fn the_listener_for_foreign_nodes_lets_in_who_has_no_id_but_never_another_id() {
     let mut net = pair([Some(1), None]);
     for at in 0..2 {
         net.hosts[at].config.allow_foreign_nodes = true;
@@ -226,7 +226,7 @@ fn who_was_met_again_is_not_forgotten_by_an_older_order() {
 }
 
 #[test]
-fn nothing_but_the_hostname_is_told_to_a_stock_node() {
+fn nothing_but_the_hostname_is_reported_to_a_stock_node() {
     let mut net = pair([None, None]);
     net.hosts[0].config.hostname = "zero.example".to_owned();
     net.kill(0);
@@ -240,7 +240,7 @@ fn nothing_but_the_hostname_is_told_to_a_stock_node() {
     };
     let ours: Vec<_> =
         net.sent.iter().filter(|(_, at, _)| *at == 0).filter_map(|s| extensions(&s.2)).collect();
-    assert!(ours.iter().any(|told| told.holdfast.is_some()));
+    assert!(ours.iter().any(|reported| reported.holdfast.is_some()));
     assert!(ours.first().unwrap().holdfast.is_none(), "MEET must carry no extension");
     // The same packet without the Holdfast mark, as Redis would send it.
     let (_, _, mut ping) = net.sent.iter().rfind(|(_, at, _)| *at == 1).unwrap().clone();
@@ -253,9 +253,9 @@ fn nothing_but_the_hostname_is_told_to_a_stock_node() {
     node.handle(net.now, accepted);
     let ready = node.handle(net.now, Event::Packet { link, frame: encode(&ping) });
     let pong = decode(&ready.send.iter().find(|send| send.link == link).unwrap().frame).unwrap();
-    let told = extensions(&pong).unwrap();
-    assert_eq!(told.hostname.as_deref(), Some("zero.example"));
-    assert_eq!((told.holdfast, told.shard, told.human_name), (None, None, None));
+    let reported = extensions(&pong).unwrap();
+    assert_eq!(reported.hostname.as_deref(), Some("zero.example"));
+    assert_eq!((reported.holdfast, reported.shard, reported.human_name), (None, None, None));
 }
 
 #[test]

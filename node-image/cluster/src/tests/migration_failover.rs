@@ -10,23 +10,23 @@ use crate::{ClusterCommand, CommandFacts, Event, Reply, Token, TransitChange};
 /// The source, the target, the source's replica, and the target's.
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
-const HEIR: usize = 5;
-const TARGETS_HEIR: usize = 6;
+const SUCCESSOR: usize = 5;
+const TARGETS_SUCCESSOR: usize = 6;
 
 fn moving() -> SlotSet {
     SlotSet::from_ranges(&[(0, 9)])
 }
 
 /// Five shards with a replica each. The source allows the target to claim some slots, and its
-/// replica knows that if `is_told`. Returns the highest epoch for the claim.
-fn let_leave(is_told: bool) -> (Net, u64) {
+/// replica knows that if `is_reported`. Returns the highest epoch for the claim.
+fn let_leave(is_reported: bool) -> (Net, u64) {
     let mut net = Net::cluster(5, 1);
     let change = TransitChange::Leave(net.id(TARGET));
     let reply = net.ok(SOURCE, ClusterCommand::Transit { slots: moving(), change });
     let Reply::Integer(epoch_max) = reply else { panic!("{reply:?}") };
-    if is_told {
+    if is_reported {
         let promised = net.node(SOURCE).routing().transit.leaving.clone();
-        net.ok(HEIR, ClusterCommand::HearPrimary { promised, is_taking: false });
+        net.ok(SUCCESSOR, ClusterCommand::HearPrimary { promised, is_taking: false });
     }
     (net, epoch_max as u64)
 }
@@ -67,7 +67,7 @@ fn a_source_that_dies_while_the_claim_waits_for_the_disk_leaves_the_slots_to_the
         net.kill(SOURCE);
         run_with_one_owner(&mut net, disk_ms + 4000);
         assert_eq!(net.owner_of(0), net.id(TARGET), "with a disk of {disk_ms} ms");
-        assert_eq!(net.owner_of(10), net.id(HEIR), "the others are the successor's");
+        assert_eq!(net.owner_of(10), net.id(SUCCESSOR), "the others are the successor's");
     }
 }
 
@@ -75,22 +75,22 @@ fn a_source_that_dies_while_the_claim_waits_for_the_disk_leaves_the_slots_to_the
 fn a_successor_takes_all_slots_as_soon_as_it_knows_that_none_was_claimed() {
     let (mut net, _) = let_leave(true);
     net.kill(SOURCE);
-    net.run_until("it asks", |net| net.node(HEIR).routing().transit.wants_outcome);
+    net.run_until("it asks", |net| net.node(SUCCESSOR).routing().transit.wants_outcome);
     run_with_one_owner(&mut net, 3000);
-    assert!(!net.node(HEIR).is_primary(), "it knows nothing yet");
-    net.ok(HEIR, ClusterCommand::Transit { slots: moving(), change: TransitChange::Stay });
-    let took_ms = net.run_until("it leads", |net| net.node(HEIR).is_primary());
+    assert!(!net.node(SUCCESSOR).is_primary(), "it knows nothing yet");
+    net.ok(SUCCESSOR, ClusterCommand::Transit { slots: moving(), change: TransitChange::Stay });
+    let took_ms = net.run_until("it leads", |net| net.node(SUCCESSOR).is_primary());
     assert!(took_ms < 500, "{took_ms} ms");
     run_with_one_owner(&mut net, 1000);
-    assert_eq!((net.owner_of(0), net.owner_of(10)), (net.id(HEIR), net.id(HEIR)));
-    assert!(net.node(HEIR).transit.promised.is_empty());
+    assert_eq!((net.owner_of(0), net.owner_of(10)), (net.id(SUCCESSOR), net.id(SUCCESSOR)));
+    assert!(net.node(SUCCESSOR).transit.promised.is_empty());
 }
 
 #[test]
 fn a_claim_on_the_disk_of_a_dead_target_is_worth_nothing_once_the_successor_leads() {
     let (mut net, epoch_max) = let_leave(true);
     let (promised, is_taking) = (BTreeMap::new(), true);
-    net.ok(TARGETS_HEIR, ClusterCommand::HearPrimary { promised, is_taking });
+    net.ok(TARGETS_SUCCESSOR, ClusterCommand::HearPrimary { promised, is_taking });
     // The claim reaches the target's disk but no other node.
     cut_off(&mut net, TARGET);
     begin_claim(&mut net, epoch_max);
@@ -100,13 +100,17 @@ fn a_claim_on_the_disk_of_a_dead_target_is_worth_nothing_once_the_successor_lead
     net.kill(SOURCE);
     net.cut.clear();
     net.run_until("both have successors", |net| {
-        net.node(HEIR).is_primary() && net.node(TARGETS_HEIR).is_primary()
+        net.node(SUCCESSOR).is_primary() && net.node(TARGETS_SUCCESSOR).is_primary()
     });
-    assert!(net.node(HEIR).config_epoch > epoch_max);
+    assert!(net.node(SUCCESSOR).config_epoch > epoch_max);
     net.start(TARGET);
     net.run(3000);
-    assert_eq!(net.owner_of(0), net.id(HEIR));
-    assert_eq!(net.owner_of(4000), net.id(TARGETS_HEIR), "the target's own are its successor's");
+    assert_eq!(net.owner_of(0), net.id(SUCCESSOR));
+    assert_eq!(
+        net.owner_of(4000),
+        net.id(TARGETS_SUCCESSOR),
+        "the target's own are its successor's"
+    );
 }
 
 #[test]
@@ -117,11 +121,11 @@ fn a_claim_that_nobody_has_heard_yields_to_a_successor_that_knew_nothing_of_it()
     cut_off(&mut net, TARGET);
     begin_claim(&mut net, epoch_max);
     net.kill(SOURCE);
-    net.run_until("a successor leads", |net| net.node(HEIR).is_primary());
-    assert_eq!(net.node(HEIR).config_epoch, net.node(TARGET).config_epoch);
+    net.run_until("a successor leads", |net| net.node(SUCCESSOR).is_primary());
+    assert_eq!(net.node(SUCCESSOR).config_epoch, net.node(TARGET).config_epoch);
     net.cut.clear();
     run_with_one_owner(&mut net, 9000);
-    assert_eq!(net.owner_of(0), net.id(HEIR));
+    assert_eq!(net.owner_of(0), net.id(SUCCESSOR));
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn a_target_that_says_that_it_has_not_taken_slots_does_not_take_them_afterwards(
     let ask = || ClusterCommand::AskOutcome { target, owner, slots: moving() };
     let claim = || ClusterCommand::ClaimSlots { slots: moving(), from: owner, epoch_max };
     net.kill(SOURCE);
-    net.ok(HEIR, ask());
+    net.ok(SUCCESSOR, ask());
     let refused = net.command(TARGET, claim(), CommandFacts::default()).unwrap_err();
     assert!(refused.contains("claim was cancelled"), "{refused}");
     // A new import of the slots starts.
@@ -174,11 +178,13 @@ fn a_target_that_says_that_it_has_not_taken_slots_does_not_take_them_afterwards(
     net.run_until("it is back", |net| !net.node(TARGET).peers[&owner].failed());
     net.ok(TARGET, ClusterCommand::Transit { slots: moving(), change: TransitChange::Stray });
     net.ok(TARGET, claim());
-    assert!(net.command(HEIR, ask(), CommandFacts::default()).unwrap_err().contains("claimed"));
+    assert!(
+        net.command(SUCCESSOR, ask(), CommandFacts::default()).unwrap_err().contains("claimed")
+    );
     net.kill(TARGET);
-    assert!(net.command(HEIR, ask(), CommandFacts::default()).is_err());
+    assert!(net.command(SUCCESSOR, ask(), CommandFacts::default()).is_err());
     net.run(2);
-    assert!(net.command(HEIR, ask(), CommandFacts::default()).is_err());
+    assert!(net.command(SUCCESSOR, ask(), CommandFacts::default()).is_err());
 }
 
 /// The target dies when only the source has seen its claim and deleted its keys. Unless the claim
@@ -197,5 +203,5 @@ fn what_only_the_source_has_heard_of_a_claim_everybody_knows_before_the_target_i
     net.cut.clear();
     net.kill(TARGET);
     run_with_one_owner(&mut net, 1000);
-    assert_eq!(net.owner_of(0), net.id(TARGETS_HEIR));
+    assert_eq!(net.owner_of(0), net.id(TARGETS_SUCCESSOR));
 }

@@ -24,9 +24,9 @@ fn replace(net: &mut Net, primary: usize, replicas: [usize; 2]) -> (usize, usize
     net.run_until("a new owner", |net| {
         net.nodes().all(|node| node.health.ok && node.owner(Slot(0)) != Some(old))
     });
-    let heir = own(net, net.owner_of(0));
-    assert!(replicas.contains(&heir));
-    (heir, replicas[usize::from(replicas[0] == heir)])
+    let successor = own(net, net.owner_of(0));
+    assert!(replicas.contains(&successor));
+    (successor, replicas[usize::from(replicas[0] == successor)])
 }
 
 /// A replica with a high offset from another shard is asked to take over during its first sync. If
@@ -49,16 +49,16 @@ fn a_replica_in_its_first_sync_takes_nobodys_place() {
     assert!(!net.hosts[0].paused, "its writes were never stopped for this");
     assert_eq!(net.node(3).peers[&net.id(4)].offset, 0, "who has nothing says so");
     // When the primary dies, the replica with the data runs, although its offset is lower.
-    let heir = net.id(3);
+    let successor = net.id(3);
     net.kill(0);
-    net.run_until("a new owner", |net| net.nodes().all(|node| node.slots.has_slots(heir)));
+    net.run_until("a new owner", |net| net.nodes().all(|node| node.slots.has_slots(successor)));
     assert_eq!(net.node(4).counters().elections, 0);
 }
 
 #[test]
 fn slots_whose_data_is_lost_can_be_taken_over_without_a_copy() {
     let mut net = Net::cluster(3, 1);
-    let (primary, heir) = (net.id(0), net.id(4));
+    let (primary, successor) = (net.id(0), net.id(4));
     net.kill(3);
     net.hosts[4].syncs_for_ever = true;
     net.ok(4, ClusterCommand::Replicate(primary));
@@ -66,13 +66,13 @@ fn slots_whose_data_is_lost_can_be_taken_over_without_a_copy() {
     net.run_until("a failure", |net| net.node(4).peers[&primary].failed());
     assert!(order(&mut net, 4, FailoverKind::Force).unwrap_err().contains("TAKEOVER"));
     order(&mut net, 4, FailoverKind::Takeover).unwrap();
-    net.run_until("taken over", |net| net.nodes().all(|node| node.slots.has_slots(heir)));
+    net.run_until("taken over", |net| net.nodes().all(|node| node.slots.has_slots(successor)));
 }
 
 /// A replica is emptied by RESET and moved to a shard whose primary then restarts without its data.
 /// If the old offset gave it the best rank, the good copy would be wiped.
 #[test]
-fn a_recycled_replica_leaves_a_lame_primary_to_those_with_its_data() {
+fn a_recycled_replica_leaves_a_dataless_primary_to_those_with_its_data() {
     let mut net = Net::cluster(3, 1);
     (net.hosts[0].offset, net.hosts[1].offset) = (5000, 1_000_000);
     net.run(50);
@@ -80,14 +80,14 @@ fn a_recycled_replica_leaves_a_lame_primary_to_those_with_its_data() {
     net.ok(0, meet(4));
     net.run_until("known again", |net| net.node(4).peers.len() == 5);
     net.hosts[4].syncs_for_ever = true;
-    let (primary, heir) = (net.id(0), net.id(3));
+    let (primary, successor) = (net.id(0), net.id(3));
     net.ok(4, ClusterCommand::Replicate(primary));
     net.run(100);
     (net.hosts[0].offset, net.hosts[0].has_keys) = (0, false);
     net.kill(0);
     net.start(0);
     net.feed(0, Event::Booted { has_data_mark: true, keys: 0 });
-    net.run_until("replaced", |net| net.nodes().all(|node| node.slots.has_slots(heir)));
+    net.run_until("replaced", |net| net.nodes().all(|node| node.slots.has_slots(successor)));
     assert_eq!(net.node(4).counters().elections, 0);
 }
 
@@ -99,9 +99,9 @@ fn a_successor_that_dies_at_once_is_replaced_by_the_next_replica() {
     net.hosts[0].offset = 5000;
     net.run(50);
     (net.hosts[3].syncs_for_ever, net.hosts[6].syncs_for_ever) = (true, true);
-    let (heir, other) = replace(&mut net, 0, [3, 6]);
+    let (successor, other) = replace(&mut net, 0, [3, 6]);
     let last = net.id(other);
-    net.kill(heir);
+    net.kill(successor);
     let took = net.run_until("the last one", |net| {
         net.nodes().all(|node| node.health.ok && node.slots.has_slots(last))
     });
@@ -109,13 +109,13 @@ fn a_successor_that_dies_at_once_is_replaced_by_the_next_replica() {
 }
 
 #[test]
-fn a_primary_that_has_just_handed_over_takes_its_place_again_when_its_heir_dies() {
+fn a_primary_that_has_just_handed_over_takes_its_place_again_when_its_successor_dies() {
     let mut net = Net::cluster(3, 1);
-    let (first, heir) = (net.id(0), net.id(3));
+    let (first, successor) = (net.id(0), net.id(3));
     net.hosts[0].syncs_for_ever = true;
     net.run(2000);
     order(&mut net, 3, FailoverKind::Graceful).unwrap();
-    net.run_until("handed over", |net| net.nodes().all(|node| node.slots.has_slots(heir)));
+    net.run_until("handed over", |net| net.nodes().all(|node| node.slots.has_slots(successor)));
     net.kill(3);
     net.run_until("taken back", |net| net.nodes().all(|node| node.slots.has_slots(first)));
 }
@@ -139,17 +139,17 @@ fn writes_that_were_lost_give_no_rank() {
     });
     net.hosts[6].syncs_for_ever = true;
     net.cut.clear();
-    let heir = own(&net, net.node(1).owner(Slot(0)).unwrap());
+    let successor = own(&net, net.node(1).owner(Slot(0)).unwrap());
     net.run_until("all follow", |net| {
-        net.nodes().all(|node| node.slots.has_slots(net.id(heir)) && node.health.ok)
+        net.nodes().all(|node| node.slots.has_slots(net.id(successor)) && node.health.ok)
     });
-    net.hosts[heir].offset = 2000;
+    net.hosts[successor].offset = 2000;
     net.run(500);
-    let other = if heir == 3 { 9 } else { 3 };
+    let other = if successor == 3 { 9 } else { 3 };
     assert_eq!((net.hosts[other].offset, net.hosts[6].offset), (2000, 9000));
     assert!(net.node(6).own_offset() <= 1000);
     let best = net.id(other);
-    net.kill(heir);
+    net.kill(successor);
     net.run_until("the one in sync", |net| net.nodes().all(|node| node.slots.has_slots(best)));
     assert_eq!(net.node(6).counters().elections, 0);
 }

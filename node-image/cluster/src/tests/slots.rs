@@ -60,7 +60,7 @@ fn a_claim_on_somebody_elses_slots_is_refused() {
 }
 
 #[test]
-fn a_claim_answers_and_is_told_only_once_it_is_durable() {
+fn a_claim_answers_and_is_reported_only_once_it_is_durable() {
     let mut net = Net::cluster(3, 0);
     net.hosts[1].disk_ms = 100;
     let (from, new) = (net.id(0), net.id(1));
@@ -68,9 +68,9 @@ fn a_claim_answers_and_is_told_only_once_it_is_durable() {
     let start = net.now;
     net.ok(1, ClusterCommand::ClaimSlots { slots, from, epoch_max: 1000 });
     assert!(net.now.since(start) >= 100);
-    let told =
+    let reported =
         net.sent.iter().find(|(_, at, packet)| *at == 1 && packet.header.slots.contains(Slot(0)));
-    assert!(told.is_none_or(|(at, _, _)| at.since(start) >= 100));
+    assert!(reported.is_none_or(|(at, _, _)| at.since(start) >= 100));
     net.run_until("told", |net| net.node(0).owner(Slot(0)) == Some(new));
 }
 
@@ -190,7 +190,7 @@ fn views_show_the_cluster() {
     for line in
         ["cluster_state:ok", "cluster_slots_ok:16384", "cluster_known_nodes:6", "cluster_size:3"]
     {
-        assert!(info.lines().any(|told| told == line), "{line} in {info}");
+        assert!(info.lines().any(|reported| reported == line), "{line} in {info}");
     }
     let state = net.node(3).state();
     assert_eq!((state.primary_id, state.peers.len()), (net.id(0).to_string(), 5));
@@ -278,15 +278,15 @@ fn a_primary_takes_no_epoch_while_it_hands_over() {
     let mut net = Net::cluster(3, 1);
     // In an epoch collision, the node with the smaller id takes a new epoch.
     let at = (0..3).min_by_key(|at| net.id(*at)).unwrap();
-    let (other, heir) = ((at + 1) % 3, at + 3);
+    let (other, successor) = ((at + 1) % 3, at + 3);
     let (id, from) = (net.id(at), net.id(other));
     let slots: SlotSet = net.node(at).slots.of(from).iter().take(1).collect();
     let set = |change| ClusterCommand::SetSlots { slots: slots.clone(), change };
     net.ok(at, set(SlotChange::Importing(from)));
-    net.ok(heir, ClusterCommand::Failover(FailoverKind::Graceful));
+    net.ok(successor, ClusterCommand::Failover(FailoverKind::Graceful));
     net.run_until("it has stopped", |net| net.hosts[at].paused);
     // Make the switchover last until its timeout.
-    net.cut.extend((0..6).map(|one| (one.min(heir), one.max(heir))));
+    net.cut.extend((0..6).map(|one| (one.min(successor), one.max(successor))));
     let epoch = net.node(at).config_epoch;
     for command in [ClusterCommand::BumpEpoch, set(SlotChange::Node(id))] {
         let refused = net.command(at, command, CommandFacts::default()).unwrap_err();

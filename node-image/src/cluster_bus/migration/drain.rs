@@ -17,7 +17,7 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 use holdfast_wire::slot::SlotSet;
 
-use super::job::{self, Channels, JobError, OWN_PATIENCE};
+use super::job::{self, Channels, JobError, OWN_TIMEOUT};
 use crate::messages::migration::{DrainBatch, DrainRequest, KeyRequest};
 use crate::net::peer::Peer;
 use crate::net::restore::{self, PackedKey};
@@ -47,8 +47,8 @@ pub(super) fn start(road: Channels, slots: SlotSet, target: NodeId) -> Result<()
 }
 
 fn move_all(road: &Channels, slots: &SlotSet, target: NodeId) -> Result<(), JobError> {
-    let mut peer = job::connect(road, target, OWN_PATIENCE)?;
-    peer.set_patience(OWN_PATIENCE);
+    let mut peer = job::connect(road, target, OWN_TIMEOUT)?;
+    peer.set_timeout(OWN_TIMEOUT);
     let take =
         |reply| KeyRequest::Drain(DrainRequest::Take { slots: slots.clone(), target, reply });
     while let Some(DrainBatch { lock, keys, deleted }) = road.ask_core(take)? {

@@ -15,7 +15,7 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
 
 use super::job::{Channels, JobError, connect};
-use super::stream::PATIENCE;
+use super::stream::TIMEOUT;
 use crate::messages::migration::Libraries;
 use crate::messages::migration::progress::Job;
 use crate::net::peer::{Peer, PeerError, is_disabled};
@@ -43,7 +43,7 @@ impl LibraryCopy {
         if !self.is_due {
             return Ok(());
         }
-        match connect(road, job.target, PATIENCE).and_then(|mut peer| self.send(job, &mut peer)) {
+        match connect(road, job.target, TIMEOUT).and_then(|mut peer| self.send(job, &mut peer)) {
             Ok(()) => {}
             // A retry would not help, and this must not block the migration.
             Err(PeerError::Refused(reason)) if is_disabled(&reason) => tracing::warn!(

@@ -28,10 +28,10 @@ use crate::messages::{Outbox, ToCore};
 use crate::net::peer::{Credentials, Peer, PeerError};
 
 /// Timeout for a reply from the target.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for this node's own threads. The command thread may be loading or running a script.
-pub(super) const OWN_PATIENCE: Duration = Duration::from_mins(1);
+pub(super) const OWN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long attempts without progress are retried, and the maximum number of attempts.
 const RETRY_FOR: Duration = Duration::from_secs(3);
@@ -91,7 +91,7 @@ impl Channels {
     ) -> Result<T, JobError> {
         let (sender, answers) = channel();
         self.order(order(sender));
-        answers.recv_timeout(OWN_PATIENCE).map_err(|_| JobError::Deaf)
+        answers.recv_timeout(OWN_TIMEOUT).map_err(|_| JobError::Deaf)
     }
 
     fn ask_cluster(&self, command: ClusterCommand) -> Receiver<Result<Reply, String>> {
@@ -203,7 +203,7 @@ fn wait_until_clean(job: &Job, road: &Channels) -> Result<(), JobError> {
         }
         if left != before {
             (before, progress) = (left, Instant::now());
-        } else if progress.elapsed() >= OWN_PATIENCE {
+        } else if progress.elapsed() >= OWN_TIMEOUT {
             return Err(JobError::NotClean(left));
         }
         std::thread::sleep(LOOK_EVERY);
@@ -231,7 +231,7 @@ pub(super) fn connect(road: &Channels, id: NodeId, patience: Duration) -> Result
     }
     let contexts = cluster_tls(&road.shared);
     let names = (known.address.as_str(), known.hostname.as_str());
-    let patience = patience.min(ANSWER_PATIENCE);
+    let patience = patience.min(ANSWER_TIMEOUT);
     Peer::open(names, known.port, contexts.as_deref(), &credentials(&road.shared), patience)
 }
 
@@ -268,7 +268,7 @@ pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut S
         match course.on(news) {
             Step::Open => open_again(job, road, slots),
             Step::Keep => {
-                let kept = road.transit(slots, TransitChange::Keep).recv_timeout(OWN_PATIENCE);
+                let kept = road.transit(slots, TransitChange::Keep).recv_timeout(OWN_TIMEOUT);
                 if matches!(kept, Ok(Ok(_))) && course.on(SourceEvent::Kept) == Step::Open {
                     open_again(job, road, slots);
                 } else {
@@ -284,7 +284,7 @@ pub(super) fn settle(job: &Job, road: &Channels, slots: &SlotSet, course: &mut S
 /// Serves the slots again, then revokes the target's permission to claim them.
 pub(super) fn open_again(job: &Job, road: &Channels, slots: &SlotSet) {
     road.order(KeyRequest::Open { job: job.number, slots: slots.clone() });
-    let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_PATIENCE);
+    let answer = road.transit(slots, TransitChange::Stay).recv_timeout(OWN_TIMEOUT);
     if let Ok(Err(reason)) = answer {
         tracing::warn!(
             "Slot migration {} could not clear its state in nodes.conf: {reason}.",
@@ -297,7 +297,7 @@ pub(super) fn open_again(job: &Job, road: &Channels, slots: &SlotSet) {
 /// source's messages so far. Its bus thread replies even if its command thread is busy.
 pub(super) fn is_void(road: &Channels, (owner, target): (NodeId, NodeId), slots: &SlotSet) -> bool {
     let question = ClusterCommand::AskOutcome { target, owner, slots: slots.clone() };
-    matches!(road.ask_cluster(question).recv_timeout(OWN_PATIENCE), Ok(Ok(_)))
+    matches!(road.ask_cluster(question).recv_timeout(OWN_TIMEOUT), Ok(Ok(_)))
 }
 
 /// True if the target has failed for good: the majority has marked it FAIL, this node is in the

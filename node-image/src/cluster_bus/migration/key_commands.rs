@@ -208,7 +208,7 @@ mod tests {
 
     use super::*;
 
-    fn told(value: Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
+    fn reported(value: Value, expires_at_ms: Option<u64>) -> Vec<Vec<Vec<u8>>> {
         let mut all = Vec::new();
         let entry = SnapshotEntry { db: 0, key: b"k".to_vec(), value, expires_at_ms, usage: None };
         build(&entry, &Limits::new(HashSeed([0; 16])), &mut |words| {
@@ -224,7 +224,7 @@ mod tests {
         for n in 0..20_000 {
             list.push(End::Right, format!("element {n}").as_bytes(), &limits);
         }
-        let commands = told(list.into(), Some(5));
+        let commands = reported(list.into(), Some(5));
         assert_eq!(commands[0], [b"DEL".to_vec(), b"k".to_vec()]);
         assert_eq!(commands.last().unwrap()[0], b"PEXPIREAT");
         let pushed = &commands[1..commands.len() - 1];
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn a_long_string_goes_in_pieces() {
         let text = vec![b'x'; STRING_BYTES * 2 + 1];
-        let commands = told(holdfast_store::string::StringValue::new(&text).into(), None);
+        let commands = reported(holdfast_store::string::StringValue::new(&text).into(), None);
         let names: Vec<&[u8]> = commands.iter().map(|words| &words[0][..]).collect();
         assert_eq!(names, [&b"SET"[..], b"APPEND", b"APPEND"]);
         assert_eq!(commands.iter().map(|words| words[2].len()).sum::<usize>(), text.len());

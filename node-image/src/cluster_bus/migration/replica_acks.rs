@@ -25,7 +25,7 @@ use crate::messages::migration::{KeyRequest, ReplicaAcks};
 use crate::net::peer::{Peer, PeerError, is_disabled};
 
 /// How long replicas may make no progress before the job fails.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long the claim permit may stand before all of the source's replicas know of it. The source
 /// then revokes it briefly, because it cannot switch over to any of them meanwhile.
@@ -180,7 +180,7 @@ fn await_replica(
                 std::thread::sleep(LOOK_EVERY * 5);
             }
         }
-        if since.elapsed() >= PATIENCE {
+        if since.elapsed() >= TIMEOUT {
             return Some(Err(TARGET_ALONE));
         }
     }
@@ -300,7 +300,7 @@ impl UnacknowledgedSince {
     /// Records another missing acknowledgement. Fails once that has lasted too long.
     pub(super) fn goes_on(&mut self, replica: Option<NodeId>) -> Result<(), JobError> {
         let since = self.0.get_or_insert_with(Instant::now);
-        if since.elapsed() < PATIENCE {
+        if since.elapsed() < TIMEOUT {
             return Ok(());
         }
         let id = replica.map(|id| format!(" ({id})")).unwrap_or_default();

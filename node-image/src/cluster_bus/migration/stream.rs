@@ -28,14 +28,14 @@ const AHEAD: usize = 4;
 
 /// A target's reply to FEED, instead of OK, while imports have used up their time
 /// (`engine/time_budget.rs`).
-pub(crate) const GENTLY: &str = "GENTLY";
+pub(crate) const THROTTLED: &str = "GENTLY";
 
 /// Maximum keys in flight to such a target, and the pause before the next ones.
-const GENTLE_KEYS: u64 = 64;
-const GENTLE_PAUSE: Duration = Duration::from_millis(1);
+const THROTTLED_KEYS: u64 = 64;
+const THROTTLED_PAUSE: Duration = Duration::from_millis(1);
 
 /// Reply timeout. The target may be running a slow command of its own.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a broken link is retried, and the timeout of each try.
 pub(crate) const RESUME_FOR: Duration = Duration::from_secs(3);
@@ -128,11 +128,11 @@ impl<'a> MigrationStream<'a> {
             return Ok(());
         }
         let sent: u64 = self.unanswered.iter().map(|sent| sent.weight.keys).sum();
-        if sent + self.weight.keys >= GENTLE_KEYS {
+        if sent + self.weight.keys >= THROTTLED_KEYS {
             self.flush()?;
             self.hear_all()?;
             if self.flow.may_dawdle() {
-                std::thread::sleep(GENTLE_PAUSE);
+                std::thread::sleep(THROTTLED_PAUSE);
             }
         }
         Ok(())
@@ -211,7 +211,7 @@ impl<'a> MigrationStream<'a> {
         let since = *self.broken_since.get_or_insert_with(Instant::now);
         while !self.hurries && !self.job.is_cancelled() && since.elapsed() < RESUME_FOR {
             std::thread::sleep(LOOK_EVERY);
-            match self.connect_anew() {
+            match self.reconnect() {
                 Ok(()) => {
                     tracing::info!(
                         "Slot migration {} resumed after an error: {error}.",
@@ -227,7 +227,7 @@ impl<'a> MigrationStream<'a> {
         Err(error)
     }
 
-    fn connect_anew(&mut self) -> Result<(), PeerError> {
+    fn reconnect(&mut self) -> Result<(), PeerError> {
         self.peer = connect(self.road, self.job.target, TRY_FOR)?;
         let theirs = self.peer.call(&["HOLDFAST", "RESUME", &self.job.name])?;
         let mut places = self.unanswered.iter().map(|sent| sent.from).chain([self.end]);
@@ -236,14 +236,14 @@ impl<'a> MigrationStream<'a> {
             PeerError::Refused("the target's position in the stream does not match".to_owned())
         })?;
         (0..run).for_each(|_| self.taken());
-        self.peer.set_patience(PATIENCE);
+        self.peer.set_timeout(TIMEOUT);
         self.unanswered.iter().try_for_each(|sent| self.peer.send(&sent.bytes))
     }
 
     /// Tells the target not to wait for a reconnect. If this is lost, its wait times out.
     pub(super) fn abandon(&mut self) {
         if self.broken_since.is_none() {
-            self.peer.set_patience(TRY_FOR);
+            self.peer.set_timeout(TRY_FOR);
             if self.unanswered.drain(..).all(|_| self.peer.answer().is_ok()) {
                 let _ = self.peer.call(&["HOLDFAST", "ABANDON"]);
             }
@@ -255,7 +255,7 @@ impl<'a> MigrationStream<'a> {
             self.unanswered.pop_front();
             return Err(PeerError::Refused(String::from_utf8_lossy(text).into_owned()));
         }
-        self.flow.is_gentle.store(answer.as_bytes() == Some(GENTLY.as_bytes()), Relaxed);
+        self.flow.is_throttled.store(answer.as_bytes() == Some(THROTTLED.as_bytes()), Relaxed);
         self.taken();
         Ok(())
     }

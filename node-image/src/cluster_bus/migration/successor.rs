@@ -11,7 +11,7 @@
 
 use holdfast_cluster::{SlotMap, TransitChange};
 
-use super::job::{Channels, LOOK_EVERY, OWN_PATIENCE, is_void};
+use super::job::{Channels, LOOK_EVERY, OWN_TIMEOUT, is_void};
 
 /// Starts a thread that queries the outcome until it is no longer needed.
 pub(super) fn start(road: Channels) -> std::io::Result<()> {
@@ -43,7 +43,7 @@ fn ask(road: &Channels, routing: &SlotMap) {
             );
             let known = road.transit(&slots, TransitChange::Stay);
             // Wait until that is recorded, or the same query would be repeated.
-            let _ = known.recv_timeout(OWN_PATIENCE);
+            let _ = known.recv_timeout(OWN_TIMEOUT);
         }
     }
 }

@@ -25,7 +25,7 @@ use super::functions::LibraryCopy;
 use super::job::{Channels, JobError, connect, open_again, settle, slot_words};
 use super::key_commands;
 use super::replica_acks::{ClaimPermit, TargetReplicaAck, UnacknowledgedSince};
-use super::stream::{MigrationStream, PATIENCE};
+use super::stream::{MigrationStream, TIMEOUT};
 use crate::base::clock::unix_ms;
 use crate::messages::disk::SnapshotEntry;
 use crate::messages::migration::flow_control::Flow;
@@ -48,7 +48,7 @@ const CLOSED_FOR: Duration = Duration::from_millis(10);
 const SERVED_BETWEEN: u32 = 20;
 
 /// How long the target may report that it is still deleting old keys of the slots.
-const CLEANING_PATIENCE: Duration = Duration::from_mins(1);
+const CLEANING_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long to wait for the target's replica to get the last writes while the slots are closed.
 /// Applies only if it caught up quickly before.
@@ -96,7 +96,7 @@ impl<'a> Transfer<'a> {
         libraries: &'a mut LibraryCopy,
     ) -> Result<(), JobError> {
         libraries.set_source(Libraries::default());
-        let mut peer = connect(road, job.target, PATIENCE)?;
+        let mut peer = connect(road, job.target, TIMEOUT)?;
         take_in(job, &mut peer, &slots)?;
         let (sender, feed) = channel();
         let maxmemory = road.shared.config.load().size(crate::config::Name::Maxmemory);
@@ -387,7 +387,7 @@ fn take_in(job: &Job, peer: &mut Peer, slots: &SlotSet) -> Result<(), JobError> 
                 if job.is_cancelled() {
                     return Err(JobError::Cancelled);
                 }
-                if began.elapsed() >= CLEANING_PATIENCE {
+                if began.elapsed() >= CLEANING_TIMEOUT {
                     return Err(PeerError::Refused(text).into());
                 }
                 std::thread::sleep(LOOK_EVERY);

@@ -26,14 +26,14 @@ fn redirect(ctx: &Ctx<'_>, before: Option<u64>, arg: &[u8]) -> Result<Option<u64
 }
 
 fn parse(ctx: &Ctx<'_>, words: &[&[u8]]) -> Result<(Tracking, Vec<Vec<u8>>), CommandError> {
-    let mut wish = Tracking::default();
+    let mut requested = Tracking::default();
     let mut prefixes = Vec::new();
     let mut rest = words;
     loop {
         rest = match rest {
-            [] => return Ok((wish, prefixes)),
+            [] => return Ok((requested, prefixes)),
             [word, serial, others @ ..] if is_word(word, "REDIRECT") => {
-                wish.redirect = redirect(ctx, wish.redirect, serial)?;
+                requested.redirect = redirect(ctx, requested.redirect, serial)?;
                 others
             }
             [word, prefix, others @ ..] if is_word(word, "PREFIX") => {
@@ -42,10 +42,10 @@ fn parse(ctx: &Ctx<'_>, words: &[&[u8]]) -> Result<(Tracking, Vec<Vec<u8>>), Com
             }
             [word, others @ ..] => {
                 let option = [
-                    ("BCAST", &mut wish.broadcast),
-                    ("OPTIN", &mut wish.opt_in),
-                    ("OPTOUT", &mut wish.opt_out),
-                    ("NOLOOP", &mut wish.no_loop),
+                    ("BCAST", &mut requested.broadcast),
+                    ("OPTIN", &mut requested.opt_in),
+                    ("OPTOUT", &mut requested.opt_out),
+                    ("NOLOOP", &mut requested.no_loop),
                 ];
                 let option = option.into_iter().find(|(name, _)| is_word(word, name));
                 *option.ok_or(CommandError::SYNTAX)?.1 = true;
@@ -57,27 +57,28 @@ fn parse(ctx: &Ctx<'_>, words: &[&[u8]]) -> Result<(Tracking, Vec<Vec<u8>>), Com
 
 /// Rejects options that conflict with each other or with the current tracking settings.
 fn check(
-    wish: &Tracking,
+    requested: &Tracking,
     prefixes: &[Vec<u8>],
     before: Option<&Tracking>,
 ) -> Result<(), CommandError> {
-    if !wish.broadcast && !prefixes.is_empty() {
+    if !requested.broadcast && !prefixes.is_empty() {
         return Err(text("ERR PREFIX option requires BCAST mode to be enabled"));
     }
-    if before.is_some_and(|before| before.broadcast != wish.broadcast) {
+    if before.is_some_and(|before| before.broadcast != requested.broadcast) {
         return Err(text(
             "ERR You can't switch BCAST mode on/off before disabling tracking for this client, \
              and then re-enabling it with a different mode.",
         ));
     }
-    if wish.broadcast && (wish.opt_in || wish.opt_out) {
+    if requested.broadcast && (requested.opt_in || requested.opt_out) {
         return Err(text("ERR OPTIN and OPTOUT are not compatible with BCAST"));
     }
-    if wish.opt_in && wish.opt_out {
+    if requested.opt_in && requested.opt_out {
         return Err(text("ERR You can't specify both OPTIN mode and OPTOUT mode"));
     }
-    let switches =
-        |before: &Tracking| (wish.opt_in && before.opt_out) || (wish.opt_out && before.opt_in);
+    let switches = |before: &Tracking| {
+        (requested.opt_in && before.opt_out) || (requested.opt_out && before.opt_in)
+    };
     if before.is_some_and(switches) {
         return Err(text(
             "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, \
@@ -107,12 +108,12 @@ fn collision(prefix: &[u8], what: &str, other: &[u8]) -> CommandError {
 
 /// `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX p...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
 pub(crate) fn tracking(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let (mut wish, prefixes) = parse(ctx, args.get(3..).unwrap_or_default())?;
+    let (mut requested, prefixes) = parse(ctx, args.get(3..).unwrap_or_default())?;
     let on = super::on_or_off(args.get(2))?;
     if on {
-        check(&wish, &prefixes, me(ctx)?.tracking.as_deref())?;
-        wish.prefixes = prefixes.into_iter().collect();
-        ctx.core.start_tracking(ctx.client, wish);
+        check(&requested, &prefixes, me(ctx)?.tracking.as_deref())?;
+        requested.prefixes = prefixes.into_iter().collect();
+        ctx.core.start_tracking(ctx.client, requested);
     } else {
         ctx.core.stop_tracking(ctx.client);
     }
@@ -159,15 +160,15 @@ pub(super) fn getredir(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
 pub(super) fn trackinginfo(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     let tracking = me(ctx)?.tracking.as_deref().cloned();
     let mut flags = vec![if tracking.is_some() { "on" } else { "off" }];
-    let wish = tracking.clone().unwrap_or_default();
+    let requested = tracking.clone().unwrap_or_default();
     let all = [
-        (wish.broadcast, "bcast"),
-        (wish.opt_in, "optin"),
-        (wish.opt_in && wish.caching, "caching-yes"),
-        (wish.opt_out, "optout"),
-        (wish.opt_out && wish.caching, "caching-no"),
-        (wish.no_loop, "noloop"),
-        (wish.broken, "broken_redirect"),
+        (requested.broadcast, "bcast"),
+        (requested.opt_in, "optin"),
+        (requested.opt_in && requested.caching, "caching-yes"),
+        (requested.opt_out, "optout"),
+        (requested.opt_out && requested.caching, "caching-no"),
+        (requested.no_loop, "noloop"),
+        (requested.broken, "broken_redirect"),
     ];
     flags.extend(all.iter().filter(|(on, _)| *on).map(|(_, name)| name));
     ctx.reply.map(3);
@@ -177,7 +178,7 @@ pub(super) fn trackinginfo(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> CommandResult {
     ctx.reply.bulk_str("redirect");
     ctx.reply.integer(redirection(tracking.as_ref()));
     ctx.reply.bulk_str("prefixes");
-    ctx.reply.array(wish.prefixes.len());
-    wish.prefixes.iter().for_each(|prefix| ctx.reply.bulk(prefix));
+    ctx.reply.array(requested.prefixes.len());
+    requested.prefixes.iter().for_each(|prefix| ctx.reply.bulk(prefix));
     DONE
 }

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_of_another_order_begins_its_slot_anew() {
+    fn a_cursor_of_another_order_begins_its_slot_again() {
         let text = format!("0123abcd-{{{}}}-77", tag_of_slot(Slot(5)));
         let at = |place| Some(At { slot: Slot(5), place });
         assert_eq!(read_cursor(text.as_bytes(), "0123abcd"), at(77));

@@ -140,7 +140,7 @@ impl<'a> Query<'a> {
         set: Option<&SortedSet>,
     ) -> Result<(), CommandError> {
         while let Some((word, rest)) = args.split_first() {
-            args = if let Some(rest) = self.parse_wish(word, rest)? {
+            args = if let Some(rest) = self.parse_reply_option(word, rest)? {
                 rest
             } else if let Dialect::Radius { may_store, .. } = dialect {
                 self.parse_target(word, rest, may_store)?
@@ -152,7 +152,7 @@ impl<'a> Query<'a> {
     }
 
     /// Parses an option common to all dialects. `None` for any other argument.
-    fn parse_wish(
+    fn parse_reply_option(
         &mut self,
         word: &[u8],
         rest: &'a [&'a [u8]],
@@ -302,7 +302,7 @@ struct Found {
 
 fn write_found(ctx: &mut Ctx<'_>, query: &Query<'_>, found: &[Found]) {
     let facts = [query.with_distance, query.with_hash, query.with_point];
-    let facts = facts.into_iter().filter(|wished| *wished).count();
+    let facts = facts.into_iter().filter(|desired| *desired).count();
     ctx.reply.array(found.len());
     for one in found {
         if facts > 0 {

@@ -174,8 +174,8 @@ impl<'a> PopMany<'a> {
 
 /// `LMPOP numkeys key... LEFT|RIGHT [COUNT n]`
 pub(super) fn lmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let wish = PopMany::parse(args.get(1..).unwrap_or_default())?;
-    if !wish.run(ctx)? {
+    let requested = PopMany::parse(args.get(1..).unwrap_or_default())?;
+    if !requested.run(ctx)? {
         ctx.reply.null_array();
     }
     DONE

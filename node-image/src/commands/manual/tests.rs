@@ -66,10 +66,11 @@ fn the_fewest_arguments_of_a_page_are_those_of_the_arity() {
             continue;
         }
         let words = 1 + i32::from(!command.container.is_empty());
-        let told = words + fewest(&page(command).arguments);
+        let reported = words + fewest(&page(command).arguments);
         // A request with fewer arguments than documented may pass the arity check and fail later.
-        let fits = if command.arity > 0 { told == command.arity } else { told >= -command.arity };
-        assert!(fits, "{name}: {told} words, arity {}", command.arity);
+        let fits =
+            if command.arity > 0 { reported == command.arity } else { reported >= -command.arity };
+        assert!(fits, "{name}: {reported} words, arity {}", command.arity);
     }
 }
 

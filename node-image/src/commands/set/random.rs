@@ -5,7 +5,7 @@ use holdfast_store::set::Set;
 use holdfast_store::string::Text;
 
 use crate::commands::parse::count;
-use crate::commands::sample::{distinct, wished};
+use crate::commands::sample::{distinct, parse_count};
 use crate::commands::{CommandError, Ctx};
 use crate::config::Name;
 use crate::engine::keyspace::access::{CommandResult, DONE, Missing};
@@ -83,9 +83,9 @@ fn take_all(ctx: &mut Ctx<'_>, key: &[u8]) -> CommandResult {
 
 /// `SRANDMEMBER key [count]`
 pub(super) fn srandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let wish = match args {
+    let requested = match args {
         [_, _] => None,
-        [_, _, arg] => Some(wished(arg)?),
+        [_, _, arg] => Some(parse_count(arg)?),
         _ => return Err(CommandError::SYNTAX),
     };
     let mut random = Random::new(ctx.core.store.random().next_u64());
@@ -94,7 +94,7 @@ pub(super) fn srandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let draw = |set: &Set, random: &mut Random| {
         set.random(|| random.next_u64()).map(|member| member.to_vec())
     };
-    match (wish, set) {
+    match (requested, set) {
         (None, None) => reply.null(),
         (None, Some(set)) => match draw(set, &mut random) {
             Some(member) => reply.bulk(&member),

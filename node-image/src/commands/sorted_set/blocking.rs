@@ -43,7 +43,7 @@ pub(super) fn bzpopmax(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `BZMPOP timeout numkeys key... MIN|MAX [COUNT n]`
 pub(super) fn bzmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let wish = PopMany::parse(args.get(2..).unwrap_or_default())?;
+    let requested = PopMany::parse(args.get(2..).unwrap_or_default())?;
     let deadline_ms = deadline_ms(args[1], ctx.now_ms)?;
-    if wish.run(ctx)? { Ok(Outcome::Done) } else { wait(wish.keys, deadline_ms) }
+    if requested.run(ctx)? { Ok(Outcome::Done) } else { wait(requested.keys, deadline_ms) }
 }

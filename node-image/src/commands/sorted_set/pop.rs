@@ -151,8 +151,8 @@ impl<'a> PopMany<'a> {
 
 /// `ZMPOP numkeys key... MIN|MAX [COUNT n]`
 pub(super) fn zmpop(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let wish = PopMany::parse(args.get(1..).unwrap_or_default())?;
-    if !wish.run(ctx)? {
+    let requested = PopMany::parse(args.get(1..).unwrap_or_default())?;
+    if !requested.run(ctx)? {
         ctx.reply.null_array();
     }
     DONE

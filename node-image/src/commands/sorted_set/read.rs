@@ -6,7 +6,7 @@ use holdfast_wire::resp::ReplyBuf;
 
 use crate::commands::generic::scan::{ScanOptions, write_scan};
 use crate::commands::parse::is_word;
-use crate::commands::sample::{distinct, wished};
+use crate::commands::sample::{distinct, parse_count};
 use crate::commands::{CommandError, Ctx, cursor};
 use crate::engine::keyspace::access::{CommandResult, DONE};
 
@@ -105,19 +105,19 @@ pub(super) fn zrevrank(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
 pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
-    let wish = args.get(2).map(|arg| wished(arg)).transpose()?;
+    let requested = args.get(2).map(|arg| parse_count(arg)).transpose()?;
     let with_scores = match args.get(3..).unwrap_or_default() {
         [] => false,
         [word] if is_word(word, "WITHSCORES") => true,
         _ => return Err(CommandError::SYNTAX),
     };
-    if with_scores && wish.is_some_and(|(wanted, _)| wanted > (i64::MAX / 2) as usize) {
+    if with_scores && requested.is_some_and(|(wanted, _)| wanted > (i64::MAX / 2) as usize) {
         return Err(CommandError::new("ERR value is out of range"));
     }
     let mut random = Random::new(ctx.core.store.random().next_u64());
     let (mut keys, reply) = ctx.split();
     let Some(set) = keys.sorted_set(args[1])? else {
-        match wish {
+        match requested {
             Some(_) => reply.array(0),
             None => reply.null(),
         }
@@ -129,7 +129,7 @@ pub(super) fn zrandmember(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
             write(reply, &member, score, with_scores);
         }
     };
-    match wish {
+    match requested {
         None => write_at(reply, draw(&mut random)),
         Some((wanted, true)) => {
             open(reply, wanted, with_scores);

@@ -357,13 +357,13 @@ fn a_base_whose_manifest_cannot_be_written_goes_and_the_old_set_counts() {
 /// A snapshot was written after the file had been switched off.
 #[test]
 fn a_retired_set_leaves_the_place_to_the_snapshot_and_no_file_behind() {
-    for is_condemned in [false, true] {
+    for is_invalidated in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let names = names(dir.path());
         let mut old = AofSet::open(names.clone(), None).unwrap();
         old.append(&bytes(&["SET old 1"])).unwrap();
         drop(old);
-        if is_condemned {
+        if is_invalidated {
             condemn(&names).unwrap();
         }
         snapshot(&dir.path().join("dump.rdb"));
@@ -379,7 +379,7 @@ fn a_retired_set_leaves_the_place_to_the_snapshot_and_no_file_behind() {
 /// A node gets new data by a full sync, and crashes as a primary before its AOF has that data. If
 /// the restart loaded the old set, its replicas would receive the old data too.
 #[test]
-fn a_condemned_set_is_never_found_again_and_goes_with_the_next_base() {
+fn an_invalidated_set_is_never_found_again_and_goes_with_the_next_base() {
     let dir = tempfile::tempdir().unwrap();
     let names = names(dir.path());
     let mut old = AofSet::open(names.clone(), None).unwrap();

@@ -28,7 +28,7 @@ pub struct LogEnd {
 pub(super) struct Chain {
     end: Option<LogEnd>,
     /// There were commands outside any batch, so another server wrote them.
-    has_strangers: bool,
+    has_foreign_commands: bool,
     id: Option<[u8; 40]>,
     offset: Option<u64>,
     has_snapshot: bool,
@@ -38,21 +38,21 @@ pub(super) struct Chain {
 impl Chain {
     /// Where the log ends, unless the data includes commands that are not in it.
     pub fn end(&self) -> Option<LogEnd> {
-        self.end.filter(|_| !self.has_strangers)
+        self.end.filter(|_| !self.has_foreign_commands)
     }
 
     /// Whether Holdfast wrote the latest data. Its very first base has no auxiliary fields, whereas
     /// other servers' snapshots name their server.
     fn is_ours(&self) -> bool {
-        !self.has_strangers && (self.end.is_some() || (self.has_snapshot && !self.has_aux))
+        !self.has_foreign_commands && (self.end.is_some() || (self.has_snapshot && !self.has_aux))
     }
 
     pub fn on_snapshot(&mut self) {
         self.has_snapshot = true;
     }
 
-    pub fn on_stranger(&mut self) {
-        self.has_strangers = true;
+    pub fn on_foreign_command(&mut self) {
+        self.has_foreign_commands = true;
     }
 
     /// Records that the tail was truncated.
@@ -87,16 +87,17 @@ impl Chain {
             .checked_sub(log_bytes)
             .ok_or("a batch is longer than its end offset allows")?;
         let is_new = before.is_none_or(|before| before.id != names.id);
-        if self.has_strangers && !is_new {
+        if self.has_foreign_commands && !is_new {
             return Err("commands before this offset are not part of any batch".into());
         }
-        if let Some(end) = self.end.filter(|end| end.offset != begin && !self.has_strangers) {
+        if let Some(end) = self.end.filter(|end| end.offset != begin && !self.has_foreign_commands)
+        {
             return Err(format!(
                 "a batch starts at replication offset {begin}, but the previous one ends at {}",
                 end.offset
             ));
         }
-        self.has_strangers = false;
+        self.has_foreign_commands = false;
         self.end = Some(LogEnd { names, offset: line.end, is_orderly: line.is_last });
         Ok(())
     }

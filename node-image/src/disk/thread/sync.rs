@@ -104,18 +104,18 @@ impl Disk {
             && (sync.is_done() || set.bytes_since(sync) > AHEAD_BYTES_MAX)
         {
             self.finish_sync();
-            self.tell_sizes();
+            self.report_sizes();
         }
         match self.fsync {
             Fsync::Always if self.unsynced => {
                 self.sync();
-                self.tell_sizes();
+                self.report_sizes();
             }
             Fsync::EverySecond if self.until_sync() == Some(Duration::ZERO) => self.begin_sync(),
             // Automatic rewrites depend on the size.
             Fsync::No if self.unsynced && self.last_sync.elapsed() >= SYNC_EVERY => {
                 self.last_sync = Instant::now();
-                self.tell_sizes();
+                self.report_sizes();
             }
             _ => {}
         }
@@ -157,7 +157,7 @@ impl Disk {
         self.last_sync = began;
         let result = set.sync();
         if self.fsync == Fsync::Always {
-            self.tell_long(Event::AofFsync, began);
+            self.report_long(Event::AofFsync, began);
         }
         if self.succeeded(result) {
             self.synced();

@@ -7,7 +7,7 @@ use crate::disk::aof_files::tests::names;
 use crate::messages::mailbox;
 
 fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
-    let (core, told) = mailbox(None);
+    let (core, reported) = mailbox(None);
     let setup = Setup {
         mark: dir.join("has-data"),
         fence: dir.join("fence-token"),
@@ -19,12 +19,12 @@ fn disk_in(dir: &std::path::Path) -> (Disk, Receiver<ToCore>) {
         background: mailbox(None).0,
         waiting_bytes: Arc::default(),
     };
-    (Disk::new(setup), told)
+    (Disk::new(setup), reported)
 }
 
 struct World {
     disk: Disk,
-    told: Receiver<ToCore>,
+    reported: Receiver<ToCore>,
     dir: tempfile::TempDir,
 }
 
@@ -32,11 +32,11 @@ impl World {
     /// A thread's state, on this thread, with an empty set.
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (mut disk, told) = disk_in(dir.path());
+        let (mut disk, reported) = disk_in(dir.path());
         disk.take(ToDisk::Fsync(Fsync::Always));
         let set = Box::new(AofSet::open(names(dir.path()), None).unwrap());
         disk.take(ToDisk::Open { set, offset: 0 });
-        Self { disk, told, dir }
+        Self { disk, reported, dir }
     }
 
     fn append(&mut self, end: u64) {
@@ -53,17 +53,17 @@ impl World {
         let path = names(self.dir.path()).path("appendonly.aof.2.incr.aof");
         std::os::unix::fs::symlink(device, path).unwrap();
         self.disk.take(ToDisk::NextIncrement { attempt: 1 });
-        self.told();
+        self.reported();
     }
 
     /// The messages sent to the command thread, except latency reports.
-    fn told(&self) -> Vec<FromDisk> {
-        let told = self.told.try_iter().filter_map(|message| match message {
+    fn reported(&self) -> Vec<FromDisk> {
+        let reported = self.reported.try_iter().filter_map(|message| match message {
             ToCore::Disk(FromDisk::Took { .. }) => None,
-            ToCore::Disk(told) => Some(told),
+            ToCore::Disk(reported) => Some(reported),
             _ => None,
         });
-        told.collect()
+        reported.collect()
     }
 
     fn increment_bytes(&self) -> u64 {
@@ -80,12 +80,15 @@ fn a_sync_says_nothing_of_what_the_disk_has_refused() {
     world.disk.refused = true;
     world.disk.unsynced = true;
     world.disk.sync();
-    let told = world.told();
-    assert!(!told.iter().any(|told| matches!(told, FromDisk::Synced { .. })), "{told:?}");
+    let reported = world.reported();
+    assert!(
+        !reported.iter().any(|reported| matches!(reported, FromDisk::Synced { .. })),
+        "{reported:?}"
+    );
     world.disk.write();
     world.disk.sync();
-    let told = world.told();
-    assert!(matches!(&told[..], [FromDisk::WriteResumed, FromDisk::Synced { offset: 14 }]));
+    let reported = world.reported();
+    assert!(matches!(&reported[..], [FromDisk::WriteResumed, FromDisk::Synced { offset: 14 }]));
 }
 
 #[test]
@@ -94,11 +97,14 @@ fn who_switches_the_file_off_on_a_full_disk_may_write_again() {
     world.go_on_with("/dev/full");
     world.append(14);
     world.disk.write();
-    assert!(matches!(&world.told()[..], [FromDisk::WriteRefused(_)]));
+    assert!(matches!(&world.reported()[..], [FromDisk::WriteRefused(_)]));
     world.disk.take(ToDisk::Close);
-    let told = world.told();
-    assert!(matches!(told.last(), Some(FromDisk::WriteResumed)), "{told:?}");
-    assert!(!told.iter().any(|told| matches!(told, FromDisk::Synced { .. })), "{told:?}");
+    let reported = world.reported();
+    assert!(matches!(reported.last(), Some(FromDisk::WriteResumed)), "{reported:?}");
+    assert!(
+        !reported.iter().any(|reported| matches!(reported, FromDisk::Synced { .. })),
+        "{reported:?}"
+    );
 }
 
 #[test]
@@ -110,11 +116,11 @@ fn a_set_that_cannot_begin_leaves_nothing_of_its_log_in_the_old_one() {
     let before = world.increment_bytes();
     let names = names(world.dir.path());
     std::fs::write(names.path("appendonly.aof.manifest"), b"damaged\n").unwrap();
-    world.told();
+    world.reported();
     world.disk.take(ToDisk::Begin { attempt: 7, names, offset: 500 });
-    let told = world.told();
+    let reported = world.reported();
     assert!(matches!(
-        &told[..],
+        &reported[..],
         [FromDisk::Begun, FromDisk::RewriteEnded { attempt: 7, result: Err(_) }]
     ));
     world.append(514);
@@ -130,9 +136,15 @@ fn a_sync_that_fails_before_the_next_increment_is_final_like_any_other() {
     world.append(14);
     world.disk.write();
     world.disk.take(ToDisk::NextIncrement { attempt: 2 });
-    let told = world.told();
-    assert!(told.iter().any(|told| matches!(told, FromDisk::SyncFailed(_))), "{told:?}");
-    assert!(!told.iter().any(|told| matches!(told, FromDisk::Synced { .. })), "{told:?}");
+    let reported = world.reported();
+    assert!(
+        reported.iter().any(|reported| matches!(reported, FromDisk::SyncFailed(_))),
+        "{reported:?}"
+    );
+    assert!(
+        !reported.iter().any(|reported| matches!(reported, FromDisk::Synced { .. })),
+        "{reported:?}"
+    );
 }
 
 #[test]
@@ -141,13 +153,13 @@ fn an_order_to_put_the_old_set_aside_that_comes_late_spares_the_new_one() {
     let names = names(world.dir.path());
     world.disk.take(ToDisk::Close);
     world.disk.take(ToDisk::Condemn { names: names.clone() });
-    assert!(matches!(world.told().last(), Some(FromDisk::Condemned(Ok(())))));
+    assert!(matches!(world.reported().last(), Some(FromDisk::Condemned(Ok(())))));
     world.disk.take(ToDisk::Begin { attempt: 1, names: names.clone(), offset: 0 });
     let temporary = names.path("temp-1-rewriteaof-1.rdb");
     std::fs::write(&temporary, b"a base").unwrap();
     world.disk.take(ToDisk::AdoptBase { attempt: 1, temporary });
     world.disk.take(ToDisk::Condemn { names: names.clone() });
-    assert!(matches!(world.told().last(), Some(FromDisk::Condemned(Ok(())))));
+    assert!(matches!(world.reported().last(), Some(FromDisk::Condemned(Ok(())))));
     assert!(aof_files::exists(&names));
 }
 
@@ -161,8 +173,8 @@ fn a_background_fsync_covers_only_what_was_written_before_it() {
     world.append(28);
     world.disk.write();
     world.disk.finish_sync();
-    let told = format!("{:?}", world.told());
-    assert_eq!(told, "[Written { offset: 14 }, Written { offset: 28 }, Synced { offset: 14 }]");
+    let reported = format!("{:?}", world.reported());
+    assert_eq!(reported, "[Written { offset: 14 }, Written { offset: 28 }, Synced { offset: 14 }]");
 }
 
 /// Under steady load no batch finds everything before it synced. The loader must still tell damage
@@ -201,5 +213,5 @@ fn the_size_is_reported_also_when_nothing_is_ever_synced() {
     world.disk.write();
     world.disk.last_sync -= Duration::from_secs(1);
     world.disk.sync_when_due();
-    assert!(matches!(world.told().last(), Some(FromDisk::Sizes { .. })));
+    assert!(matches!(world.reported().last(), Some(FromDisk::Sizes { .. })));
 }

@@ -165,7 +165,7 @@ pub fn watch(
         load: read_secret,
         read,
         text,
-        told: String::new(),
+        reported: String::new(),
     };
     let accepted =
         file(Name::RequirepassFile, plain(FileChange::Accepted), Some(exact_password(&config)));
@@ -186,7 +186,13 @@ pub fn watch(
     }
     if let Some(path) = config.path.clone().filter(|_| config.yes(Name::FollowConfigFile)) {
         let read = whole_config(args, commands);
-        watched.push(Watched { path, load: read_secret, read, text: None, told: String::new() });
+        watched.push(Watched {
+            path,
+            load: read_secret,
+            read,
+            text: None,
+            reported: String::new(),
+        });
     }
     watched.retain(|file| !file.path.as_os_str().is_empty());
     if watched.is_empty() {
@@ -225,7 +231,7 @@ struct Watched {
     read: Reading,
     text: Option<String>,
     /// The error that was last logged.
-    told: String,
+    reported: String,
 }
 
 impl Watched {
@@ -236,7 +242,7 @@ impl Watched {
                 match (self.read)(&text) {
                     Ok(change) => {
                         self.text = Some(text);
-                        self.told.clear();
+                        self.reported.clear();
                         Some(change)
                     }
                     // A file that it refers to may not exist yet, so the next poll retries.
@@ -250,12 +256,12 @@ impl Watched {
 
     /// Logs an error, unless it is the same as the last one.
     fn tell(&mut self, trouble: String) -> Option<FileChange> {
-        if trouble != self.told {
+        if trouble != self.reported {
             let path = self.path.display();
             tracing::warn!(
                 "Failed to read {path}: {trouble}. Its previous contents remain in effect."
             );
-            self.told = trouble;
+            self.reported = trouble;
         }
         None
     }

@@ -54,8 +54,8 @@ pub(crate) fn reject_silent(core: &mut Core) {
         client.is_surplus && !client.close_now && core.now_ms - client.created_ms > SURPLUS_MS_MAX
     };
     let late = core.clients.iter().filter(is_late);
-    for (id, is_told) in late.map(|one| (one.id, one.close_after_reply)).collect::<Vec<_>>() {
-        if is_told {
+    for (id, is_reported) in late.map(|one| (one.id, one.close_after_reply)).collect::<Vec<_>>() {
+        if is_reported {
             // The error cannot be sent, as during a TLS handshake.
             core.close(id);
         } else {

@@ -132,7 +132,7 @@ pub struct PubSub {
     patterns: BTreeMap<Vec<u8>, Listeners>,
     shard: BTreeMap<Slot, BTreeMap<Vec<u8>, Listeners>>,
     /// Batches of messages to and from other nodes.
-    pub(crate) bags: Batches,
+    pub(crate) batches: Batches,
 }
 
 impl PubSub {

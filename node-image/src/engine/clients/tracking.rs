@@ -338,7 +338,7 @@ impl Core {
         if let Some(serial) = redirect {
             match self.clients.by_serial(serial) {
                 Some(other) => target = other,
-                None => return self.tell_redirect_broken(id, serial),
+                None => return self.report_redirect_broken(id, serial),
             }
         }
         let Some(client) = self.clients.get(target) else { return };
@@ -368,7 +368,7 @@ impl Core {
         self.push(target, &bytes);
     }
 
-    fn tell_redirect_broken(&mut self, id: ClientId, serial: u64) {
+    fn report_redirect_broken(&mut self, id: ClientId, serial: u64) {
         let Some(client) = self.clients.get_mut(id) else { return };
         if let Some(tracking) = client.tracking.as_deref_mut() {
             tracking.broken = true;

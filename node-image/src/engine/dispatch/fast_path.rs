@@ -77,10 +77,10 @@ impl FastPath {
     /// Call before anything else runs, or when the batch ends: admission must be evaluated again.
     pub(super) fn leave(&mut self, core: &mut Core, id: ClientId) {
         self.state = State::Unknown;
-        self.tell_last(core, id);
+        self.report_last(core, id);
     }
 
-    fn tell_last(&mut self, core: &mut Core, id: ClientId) {
+    fn report_last(&mut self, core: &mut Core, id: ClientId) {
         if let (Some(last), Some(client)) = (self.last.take(), core.clients.get_mut(id)) {
             client.last_command = Some(last);
             client.commands += std::mem::take(&mut self.ran);
@@ -121,13 +121,13 @@ impl FastPath {
             return Passed::No;
         }
         if !command.arity_fits(args.len()) || !self.is_open(core, id) {
-            self.tell_last(core, id);
+            self.report_last(core, id);
             return Passed::No;
         }
         let Self { db, own, restricted, .. } = *self;
         let mut request = PlainRequest { command, args, db, own, restricted, slot: None, reply };
         if !checks::pass_plain(core, &mut request) {
-            self.tell_last(core, id);
+            self.report_last(core, id);
             return Passed::No;
         }
         self.last = Some(command);

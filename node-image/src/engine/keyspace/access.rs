@@ -110,7 +110,7 @@ impl Keyspace<'_> {
 
     /// The value of a key, for reading.
     pub(crate) fn value(&mut self, key: &[u8]) -> Option<&Value> {
-        self.tell_miss(key);
+        self.report_miss(key);
         let stats = &self.core.shared.stats;
         let value = if self.leaves_no_trace {
             self.core.store.get_quietly(self.db, key, self.now_ms)
@@ -127,7 +127,7 @@ impl Keyspace<'_> {
 
     /// The text of a key, without a copy.
     pub(crate) fn text(&mut self, key: &[u8]) -> Result<Option<Text<'_>>, CommandError> {
-        self.tell_miss(key);
+        self.report_miss(key);
         let stats = &self.core.shared.stats;
         let uses = !self.leaves_no_trace;
         let text = self.core.store.text(self.db, key, uses, self.now_ms);
@@ -201,7 +201,7 @@ impl Keyspace<'_> {
 
     /// Whether a key exists, for a reply. Counts as a hit or a miss, but not for LRU or LFU.
     pub(crate) fn shows(&mut self, key: &[u8]) -> bool {
-        self.tell_miss(key);
+        self.report_miss(key);
         self.counted(key)
     }
 
@@ -214,7 +214,7 @@ impl Keyspace<'_> {
         is_here
     }
 
-    fn tell_miss(&mut self, key: &[u8]) {
+    fn report_miss(&mut self, key: &[u8]) {
         if self.counts && self.core.events.wants(EventClass::KeyMiss) && !self.contains(key) {
             self.core.notify(self.db, EventClass::KeyMiss, "keymiss", key);
         }

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_without_a_kind_of_channel_is_told_to_nobody() {
+    fn a_class_without_a_kind_of_channel_is_reported_to_nobody() {
         assert!(!Events::parse("A").wants(EventClass::Generic));
         assert!(!Events::parse("KE").wants(EventClass::Generic));
         assert!(!Events::parse("").wants(EventClass::Generic));

@@ -68,10 +68,11 @@ pub(super) fn tell(core: &mut Core) {
     let promises = &core.routing.transit.leaving;
     let ours = core.replication.feed.online().filter(|one| one.node_id.is_some());
     let to: Vec<ClientId> = ours.map(|one| one.client).collect();
-    let told = &core.migrations.told;
-    let is_new = told.slots != strays || told.promises != *promises;
-    let is_old = now_ms - told.said_ms >= AGAIN_MS && !(strays.is_empty() && promises.is_empty());
-    if !is_new && !is_old && (promises.is_empty() || told.to == to) {
+    let reported = &core.migrations.reported;
+    let is_new = reported.slots != strays || reported.promises != *promises;
+    let is_old =
+        now_ms - reported.said_ms >= AGAIN_MS && !(strays.is_empty() && promises.is_empty());
+    if !is_new && !is_old && (promises.is_empty() || reported.to == to) {
         return;
     }
     if to.is_empty() && strays.is_empty() && promises.is_empty() {
@@ -90,16 +91,18 @@ pub(super) fn tell(core: &mut Core) {
         core.log.append_raw(EntryKind::Filler, 0, None, &encode(&words));
     }
     let until = core.log.end();
-    core.migrations.told = Announcement { slots: strays, promises, said_ms: now_ms, until, to };
+    core.migrations.reported = Announcement { slots: strays, promises, said_ms: now_ms, until, to };
 }
 
 /// Whether the replicas know that these slots may be claimed. A live replica that is not receiving
 /// the stream still counts, because its data may be recent enough to win an election. One that the
 /// majority has marked as failed is not waited for.
 pub(super) fn heard(core: &Core, slots: &SlotSet) -> ReplicaAcks {
-    let (told, feed) = (&core.migrations.told, &core.replication.feed);
-    let promised = told.promises.values().fold(SlotSet::new(), |all, one| all.union(&one.slots));
-    let has_heard = |one: &Replica| told.to.contains(&one.client) && one.acked >= told.until;
+    let (reported, feed) = (&core.migrations.reported, &core.replication.feed);
+    let promised =
+        reported.promises.values().fold(SlotSet::new(), |all, one| all.union(&one.slots));
+    let has_heard =
+        |one: &Replica| reported.to.contains(&one.client) && one.acked >= reported.until;
     let me = Some(core.routing.my_id);
     let follows = core.routing.nodes.iter().filter(|node| node.primary == me && !node.failed);
     // A stock replica cannot honour the promise, so once it is online there is nothing to wait for.
@@ -147,7 +150,7 @@ fn read_promises(text: &[u8]) -> Option<Promises> {
 /// On a replica, records which slots are strays.
 pub(crate) fn hear(core: &mut Core, words: &[u8]) {
     if let Some(slots) = read_ranges(words) {
-        core.migrations.told.slots = slots;
+        core.migrations.reported.slots = slots;
         super::hide(core);
     }
 }
@@ -156,9 +159,9 @@ pub(crate) fn hear(core: &mut Core, words: &[u8]) {
 /// state machine gets it before this node acknowledges it.
 pub(crate) fn hear_promises(core: &mut Core, text: &[u8]) {
     let Some(promised) = read_promises(text) else { return };
-    let is_taking = !core.migrations.told.slots.is_empty();
+    let is_taking = !core.migrations.reported.slots.is_empty();
     // Their keys become strays once claimed, and the primary may fail before announcing that.
-    let slots = &mut core.migrations.told.slots;
+    let slots = &mut core.migrations.reported.slots;
     promised.values().for_each(|leaving| *slots = slots.union(&leaving.slots));
     let command = ClusterCommand::HearPrimary { promised, is_taking };
     let asker = Asker::Thread(std::sync::mpsc::channel().0);
@@ -167,7 +170,7 @@ pub(crate) fn hear_promises(core: &mut Core, text: &[u8]) {
 
 /// This replica has been promoted, and must now delete the announced strays itself.
 pub(crate) fn on_promotion(core: &mut Core) {
-    let slots = std::mem::take(&mut core.migrations.told).slots;
+    let slots = std::mem::take(&mut core.migrations.reported).slots;
     if !slots.is_empty() {
         core.migrations.inherited = slots.clone();
         let command = ClusterCommand::Transit { slots, change: TransitChange::Stray };

@@ -32,7 +32,7 @@ use holdfast_wire::resp::request::Parser;
 use holdfast_wire::slot::SlotSet;
 
 use super::{announcements, lost_slots};
-use crate::cluster_bus::migration::stream::{GENTLY, RESUME_FOR, StreamPosition};
+use crate::cluster_bus::migration::stream::{RESUME_FOR, StreamPosition, THROTTLED};
 use crate::engine::clients::ClientId;
 use crate::engine::core::Core;
 use crate::engine::dispatch::Stream;
@@ -208,7 +208,7 @@ pub(crate) fn feed(
         import.place = import.place.filter(|_| result.is_ok()).map(|place| place.behind(stream));
     }
     core.migrations.imports.fed += began.elapsed();
-    result.map(|()| if core.migrations.imports.pace.is_spent() { GENTLY } else { "OK" })
+    result.map(|()| if core.migrations.imports.pace.is_spent() { THROTTLED } else { "OK" })
 }
 
 /// RESUME: returns the position in the stream, and closes the previous connection.

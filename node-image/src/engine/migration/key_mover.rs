@@ -132,7 +132,7 @@ fn deliver(freight: MigrateRequest, kept: Option<Peer>, to_core: &Outbox<ToCore>
 /// Returns the cached connection if it still responds, or else a new one.
 fn connect(freight: &MigrateRequest, kept: Option<Peer>) -> Result<Peer, PeerError> {
     if let Some(mut peer) = kept {
-        peer.set_patience(freight.timeout);
+        peer.set_timeout(freight.timeout);
         // The password may have changed, so each MIGRATE authenticates again.
         let answers = match &freight.target.2 {
             Credentials { password: None, .. } => peer.call(&["PING"]).map(drop),

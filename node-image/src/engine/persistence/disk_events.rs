@@ -19,7 +19,7 @@ pub fn on_message(core: &mut Core, message: FromDisk) {
         FromDisk::Spooled => {}
         FromDisk::Vanished => persistence::on_vanished(core),
         FromDisk::Marked { has_data } => persistence::data_marker::on_marked(core, has_data),
-        FromDisk::Condemned(result) => persistence::on_condemned(core, result),
+        FromDisk::Condemned(result) => persistence::on_invalidated(core, result),
         FromDisk::MarkFailed(error) => persistence::data_marker::on_mark_failed(core, error),
         FromDisk::RewriteEnded { attempt, result } => {
             persistence::on_rewrite_ended(core, attempt, result);

@@ -23,7 +23,7 @@ pub(crate) fn want_reload(core: &mut Core, id: ClientId) -> Result<AnswerToken, 
 }
 
 pub(super) fn reload(core: &mut Core, asked: Vec<AnswerToken>) {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let (answer, written) = std::sync::mpsc::channel();
     if core.persistence.aof.open {
         core.to_disk.send(ToDisk::Write { answer });
@@ -34,7 +34,7 @@ pub(super) fn reload(core: &mut Core, asked: Vec<AnswerToken>) {
     let result = if !aof_files::exists(&names(&core.config)) {
         // The AOF was deleted. Do not replace the data with an empty dataset.
         Err("there is no append only file to load".to_owned())
-    } else if written.recv_timeout(PATIENCE) == Ok(true) {
+    } else if written.recv_timeout(TIMEOUT) == Ok(true) {
         core.touched_all(None);
         core.store.flush_all();
         let libraries = std::mem::take(&mut core.functions);

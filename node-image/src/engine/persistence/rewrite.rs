@@ -177,7 +177,7 @@ pub(crate) fn on_rewrite_ended(core: &mut Core, attempt: u64, result: Result<(),
 fn end(core: &mut Core, result: Result<(), String>) {
     snapshot::cancel_where(core, |purpose| matches!(purpose, Purpose::Rewrite { .. }));
     let now_ms = core.now_ms;
-    let is_wished = core.config.yes(Name::Appendonly);
+    let is_desired = core.config.yes(Name::Appendonly);
     let aof = &mut core.persistence.aof;
     let Some(rewrite) = aof.rewrite.take() else { return };
     aof.last_rewrite_s = (now_ms - rewrite.began_ms) / 1000;
@@ -189,7 +189,7 @@ fn end(core: &mut Core, result: Result<(), String>) {
             aof.failures = 0;
             aof.lost = None;
             aof.misses_changes = false;
-            aof.is_promised = is_wished;
+            aof.is_promised = is_desired;
             tracing::info!("Background AOF rewrite finished successfully");
             replication::on_durable(core);
         }
@@ -205,7 +205,7 @@ fn end(core: &mut Core, result: Result<(), String>) {
     }
     // A set without a base must be started again. A one-off set (AOF disabled) is now complete, and
     // later writes do not belong in it.
-    if !is_whole || (!rewrite.is_kept && !is_wished) {
+    if !is_whole || (!rewrite.is_kept && !is_desired) {
         close(core);
     }
 }

@@ -328,8 +328,8 @@ pub(super) fn retire(config: &Config) {
 /// Begins a snapshot when a save point is reached.
 pub(super) fn cron(core: &mut Core) {
     let state = &core.persistence.save;
-    let patient = state.error.is_none() || core.now_ms - state.last_try_ms > RETRY_MS;
-    if state.is_running() || !patient || core.memory.has_discarded {
+    let may_retry = state.error.is_none() || core.now_ms - state.last_try_ms > RETRY_MS;
+    if state.is_running() || !may_retry || core.memory.has_discarded {
         return;
     }
     let age_s = u64::try_from((core.now_ms - state.last_ms) / 1000).unwrap_or(0);

@@ -226,7 +226,7 @@ pub fn on_psync(core: &mut Core, client: ClientId, asked: Option<(&[u8], u64)>) 
             if asked.is_some() {
                 core.shared.stats.sync_partial_err.add(1);
             }
-            take_anew(core, client);
+            take_again(core, client);
         }
         return Vec::new();
     };
@@ -258,7 +258,7 @@ pub(super) fn continues(core: &mut Core, client: ClientId) -> Vec<u8> {
 }
 
 /// Queues a replica for a full sync.
-pub(super) fn take_anew(core: &mut Core, client: ClientId) {
+pub(super) fn take_again(core: &mut Core, client: ClientId) {
     let replica = core.replication.feed.of(client, core.now_ms);
     if replica.is_observer && !replica.snapshot_only {
         replica.stage = Stage::Greeting;

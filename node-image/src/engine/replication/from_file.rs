@@ -30,7 +30,7 @@ pub(super) struct FromFile {
     client: ClientId,
     reader: LogReader,
     /// The replica was already told that the stream continues.
-    is_told: bool,
+    is_reported: bool,
     /// The reader is waiting for the replica to consume a chunk.
     owes: bool,
     /// The log from this offset on.
@@ -45,7 +45,7 @@ impl FromFile {
 }
 
 /// Starts feeding a replica from the AOF after offset `from`. Returns false if there is no AOF.
-pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_told: bool) -> bool {
+pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_reported: bool) -> bool {
     if !core.persistence.keeps_log() {
         return false;
     }
@@ -65,7 +65,7 @@ pub(super) fn begin(core: &mut Core, client: ClientId, from: u64, is_told: bool)
     replica.given = from;
     tracing::info!("Sending a replica the writes after offset {from} from the append only file");
     let (owes, gathered) = (false, None);
-    feed.from_file.push(FromFile { run, client, reader, is_told, owes, gathered });
+    feed.from_file.push(FromFile { run, client, reader, is_reported, owes, gathered });
     true
 }
 
@@ -81,16 +81,16 @@ pub fn on_piece(core: &mut Core, run: u64, piece: Result<LogChunk, String>) {
             tracing::info!(
                 "Cannot continue the partial resynchronization from the append only file: {error}"
             );
-            if fed.is_told {
+            if fed.is_reported {
                 core.close(client);
             } else {
-                super::feed::take_anew(core, client);
+                super::feed::take_again(core, client);
             }
             return;
         }
     };
     // Only the first bytes prove that the file reaches back far enough.
-    if !piece.bytes.is_empty() && !std::mem::replace(&mut fed.is_told, true) {
+    if !piece.bytes.is_empty() && !std::mem::replace(&mut fed.is_reported, true) {
         let line = super::feed::continues(core, client);
         push(core, client, line);
     }

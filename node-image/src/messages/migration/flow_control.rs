@@ -47,7 +47,7 @@ pub struct Flow {
     last_since_ms: AtomicI64,
     last_from: AtomicUsize,
     /// The target's last reply asked for throttling.
-    pub(crate) is_gentle: AtomicBool,
+    pub(crate) is_throttled: AtomicBool,
     /// Writers of a large key wait until it has arrived.
     pub(crate) is_urgent: AtomicBool,
     /// The command thread is waiting for room.
@@ -137,7 +137,7 @@ impl Flow {
 
     /// True if the target asks for throttling and no writer is about to wait for the stream.
     pub(crate) fn may_dawdle(&self) -> bool {
-        self.is_gentle.load(Relaxed)
+        self.is_throttled.load(Relaxed)
             && !self.is_urgent.load(Relaxed)
             && self.changes() < WRITE_BYTES_MAX / 8
     }

@@ -172,7 +172,7 @@ fn sessions_are_resumed_unless_the_directive_forbids_it() {
 /// Renewing a CA in its file does not change the directory. If only the directory were checked, the
 /// node would keep trusting the old CA.
 #[test]
-fn a_file_in_the_folder_of_authorities_that_is_written_anew_is_noticed() {
+fn a_file_in_the_folder_of_authorities_that_is_written_again_is_noticed() {
     let place = Place::new("a.b");
     let folder = place.folder.path().join("authorities");
     std::fs::create_dir(&folder).unwrap();
@@ -188,7 +188,7 @@ fn a_file_in_the_folder_of_authorities_that_is_written_anew_is_noticed() {
 /// A client that connects during a busy script must get its certificate's user. As the default
 /// user, it could kill the script.
 #[test]
-fn a_certificate_tells_who_comes_also_beside_a_script() {
+fn a_certificate_shows_who_comes_also_beside_a_script() {
     let mut core = core();
     set(&mut core, "tls-auth-clients-user", "cn");
     let (admin, _other) = connect(&mut core);
@@ -220,7 +220,7 @@ fn a_certificate_tells_who_comes_also_beside_a_script() {
 }
 
 #[test]
-fn a_missing_authority_is_told_by_the_directives_name() {
+fn a_missing_authority_is_reported_by_the_directives_name() {
     let place = Place::new("a.b");
     let error = place.contexts(&[("tls-ca-cert-file", "")]).unwrap_err();
     assert!(error.to_string().contains("tls-ca-cert-file"), "{error}");

@@ -75,7 +75,7 @@ fn every_cut_of_a_command_is_incomplete_and_the_whole_is_the_command() {
 }
 
 #[test]
-fn annotations_are_told_apart() {
+fn annotations_are_distinguished() {
     assert_eq!(read_command(b"#TS:123\r\n*1\r\n"), Ok(Step::Annotation(9)));
     assert_eq!(read_command(b"#TS:123"), Ok(Step::Incomplete));
 }

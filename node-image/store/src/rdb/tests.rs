@@ -263,7 +263,7 @@ fn sample() -> (Vec<u8>, Vec<Item>) {
 /// Without LRU and LFU data, hot keys are evicted as readily as others after a failover or restart.
 /// Tools expect this data after the expiry, where Redis writes it.
 #[test]
-fn how_a_key_was_used_comes_back_and_is_told_of_no_other_key() {
+fn how_a_key_was_used_comes_back_and_is_reported_of_no_other_key() {
     let mut writer = Writer::bare(WriterOptions::default());
     writer.used(Some(Usage::IdleS(300)));
     writer.value(b"a", Some(1), &text(b"x"));
@@ -273,15 +273,15 @@ fn how_a_key_was_used_comes_back_and_is_told_of_no_other_key() {
     let body = writer.take();
     assert!(body.starts_with(b"\xfc\x01\0\0\0\0\0\0\0\xf8\x41\x2c\x00\x01a\x01x\x00\x01b"));
     assert!(body.ends_with(b"\xf9\xc8\x00\x01c\x01x"));
-    let told = read_all(&snapshot_of("REDIS0010", &body), 1).unwrap();
-    let told: Vec<Option<Usage>> = told
+    let reported = read_all(&snapshot_of("REDIS0010", &body), 1).unwrap();
+    let reported: Vec<Option<Usage>> = reported
         .iter()
         .filter_map(|item| match item {
             Item::Entry { usage, .. } => Some(*usage),
             _ => None,
         })
         .collect();
-    assert_eq!(told, [Some(Usage::IdleS(300)), None, Some(Usage::Frequency(200))]);
+    assert_eq!(reported, [Some(Usage::IdleS(300)), None, Some(Usage::Frequency(200))]);
 }
 
 #[test]

@@ -159,7 +159,7 @@ impl Store {
     pub fn evict(&mut self, db: usize, key: &[u8]) -> bool {
         let place = self.place(key);
         let Some(entry) = self.remove_at(db, place, key) else { return false };
-        self.graveyard.bury_entry(entry);
+        self.lazy_free.queue_entry(entry);
         true
     }
 

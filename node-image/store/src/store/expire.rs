@@ -51,7 +51,7 @@ impl Store {
     pub(super) fn expire(&mut self, db: usize, place: KeyLocation, key: &[u8]) {
         if let Some(entry) = self.remove_at(db, place, key) {
             self.expired.push(Expired { db, key: entry.key().into(), fields: None });
-            self.graveyard.bury_entry(entry);
+            self.lazy_free.queue_entry(entry);
             self.expired_total += 1;
         }
     }

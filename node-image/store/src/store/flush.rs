@@ -52,7 +52,7 @@ pub(crate) struct LazyFreeQueue {
 
 impl LazyFreeQueue {
     /// Frees a small value now, or queues a large one.
-    pub(super) fn bury_value(&mut self, value: Value) {
+    pub(super) fn queue_value(&mut self, value: Value) {
         let pieces = value.pieces();
         if pieces > PIECES_AT_ONCE {
             let bytes = value.heap_bytes();
@@ -61,15 +61,15 @@ impl LazyFreeQueue {
         }
     }
 
-    /// Like `bury_value`, for an entry with its value.
-    pub(super) fn bury_entry(&mut self, entry: Entry) {
+    /// Like `queue_value`, for an entry with its value.
+    pub(super) fn queue_entry(&mut self, entry: Entry) {
         if is_large(&entry) {
-            self.bury_value(entry.into_value());
+            self.queue_value(entry.into_value());
         }
     }
 
     /// Queues a table to be freed.
-    pub(crate) fn bury_table(&mut self, table: Arc<Flushed>) {
+    pub(crate) fn queue_table(&mut self, table: Arc<Flushed>) {
         self.bytes += table.bytes;
         let bytes = table.bytes;
         self.tables.push((table, bytes));
@@ -175,7 +175,7 @@ impl Store {
         let bytes = taken.bytes + taken.own_bytes();
         let table = Arc::new(Flushed { table: taken.table, bytes });
         self.cuts.before_flush(target.id, slot, &table);
-        self.graveyard.bury_table(table);
+        self.lazy_free.queue_table(table);
         removed
     }
 
@@ -208,15 +208,15 @@ impl Store {
     /// Queues another store's keys for lazy freeing.
     pub fn bury(&mut self, mut other: Self) {
         other.flush_all();
-        self.graveyard.append(std::mem::take(&mut other.graveyard));
+        self.lazy_free.append(std::mem::take(&mut other.lazy_free));
     }
 
     /// Frees about `budget` elements from the lazy-free queue. Returns true if more remain.
     pub fn reclaim(&mut self, budget: usize) -> bool {
         let mut left = budget;
         while left > 0 {
-            let graveyard = &mut self.graveyard;
-            let Some(freed) = graveyard.free_value(left).or_else(|| graveyard.free_segment())
+            let lazy_free = &mut self.lazy_free;
+            let Some(freed) = lazy_free.free_value(left).or_else(|| lazy_free.free_segment())
             else {
                 return false;
             };
@@ -227,28 +227,28 @@ impl Store {
 
     /// Whether the lazy-free queue has anything left to free.
     pub fn has_buried(&self) -> bool {
-        !self.graveyard.values.is_empty() || !self.graveyard.tables.is_empty()
+        !self.lazy_free.values.is_empty() || !self.lazy_free.tables.is_empty()
     }
 
     /// The bytes that await lazy freeing.
     pub fn buried_bytes(&self) -> usize {
-        self.graveyard.bytes
+        self.lazy_free.bytes
     }
 
     /// Values, and keys of flushed tables, that are still to be freed.
     pub fn buried_objects(&self) -> usize {
         let in_tables = |(flushed, _): &(Arc<Flushed>, usize)| flushed.table.len();
-        self.graveyard.values.len() + self.graveyard.tables.iter().map(in_tables).sum::<usize>()
+        self.lazy_free.values.len() + self.lazy_free.tables.iter().map(in_tables).sum::<usize>()
     }
 
     /// The number of values, and keys of flushed tables, freed lazily since the start or the last
     /// [`Store::reset_counts`].
     pub fn freed_later(&self) -> u64 {
-        self.graveyard.freed
+        self.lazy_free.freed
     }
 
     /// Resets the count of lazily freed objects.
     pub fn reset_counts(&mut self) {
-        self.graveyard.freed = 0;
+        self.lazy_free.freed = 0;
     }
 }

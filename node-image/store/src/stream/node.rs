@@ -280,7 +280,7 @@ impl Node {
         let same = flags & SAME_FIELDS != 0;
         let row = &mut self.entries;
         [i64::from(flags), ms, seq].into_iter().for_each(|number| push_number(row, number));
-        let (parts, told) = if same {
+        let (parts, reported) = if same {
             (self.field_count, self.field_count + 3)
         } else {
             let count = next_count(elements)?;
@@ -291,10 +291,10 @@ impl Node {
         for _ in 0..parts {
             write_entry(row, canonical(next_element(elements)?));
         }
-        if next_count(elements)? != told as u64 {
+        if next_count(elements)? != reported as u64 {
             return Err(BadNode("a stream entry's element count is wrong"));
         }
-        push_number(row, told as i64);
+        push_number(row, reported as i64);
         let ms = base.ms.wrapping_add(ms as u64);
         let seq = base.seq.wrapping_add(seq as u64);
         Ok((StreamId { ms, seq }, flags & DELETED == 0))

@@ -118,7 +118,7 @@ fn a_clone_does_not_see_what_comes_later() {
 }
 
 #[test]
-fn the_counter_of_an_id_is_told_where_no_hole_can_be() {
+fn the_counter_of_an_id_is_reported_where_no_hole_can_be() {
     let limits = limits(4096, 10);
     let mut log = stream(1..=10, &limits);
     assert_eq!(log.added_up_to(id(10)), Some(10));

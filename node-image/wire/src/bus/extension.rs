@@ -30,7 +30,7 @@ pub const VOTERS: u16 = 0x4848;
 const STORED: u8 = 1;
 const CONFIRMED: u8 = 2;
 
-const LAME: u8 = 1;
+const LOST_DATA: u8 = 1;
 const TAKE_OVER: u8 = 2;
 const HAS_CLUSTER: u8 = 4;
 const LEASES: u8 = 8;
@@ -76,7 +76,7 @@ pub(super) fn write(out: &mut Vec<u8>, extensions: &Extensions) -> u16 {
 
 fn holdfast(ours: &Holdfast) -> Vec<u8> {
     let mut flags = 0;
-    flags |= if ours.lame { LAME } else { 0 };
+    flags |= if ours.lame { LOST_DATA } else { 0 };
     flags |= if ours.take_over { TAKE_OVER } else { 0 };
     flags |= if ours.cluster.is_some() { HAS_CLUSTER } else { 0 };
     flags |= if ours.leases { LEASES } else { 0 };
@@ -114,7 +114,7 @@ fn read_holdfast(content: &[u8]) -> Option<Holdfast> {
         cluster: (flags & HAS_CLUSTER != 0).then_some(cluster),
         boot: BootId(content.get(24..40)?.try_into().ok()?),
         shard: ShardId(content.get(40..60)?.try_into().ok()?),
-        lame: flags & LAME != 0,
+        lame: flags & LOST_DATA != 0,
         take_over: flags & TAKE_OVER != 0,
         leases: flags & LEASES != 0,
     })

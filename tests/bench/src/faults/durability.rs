@@ -150,7 +150,7 @@ fn run_job(args: &Args, subject: Subject, job: u8) -> Vec<(Plan, Tally)> {
         let mut tally = Tally { episodes: 1, ..Tally::default() };
         let mut attempt = || -> Result<(), Failure> {
             if cluster.is_none() {
-                network::mend_subnet(job)?;
+                network::repair_subnet(job)?;
                 cluster.insert(Shards::new(args, subject, job)?).form()?;
             }
             episode::run(args, cluster.as_mut().ok_or("no cluster")?, &plan, &mut tally)?;

@@ -203,14 +203,15 @@ fn strike(
             for _ in 0..FLAPS {
                 network::cut(&side, Way::Both)?;
                 std::thread::sleep(FLAP);
-                network::mend()?;
+                network::repair()?;
                 std::thread::sleep(FLAP);
             }
             Ok(())
         }
-        Fault::HandOver => {
-            cluster.servers.get(replica).map_or(Ok(()), |heir| heir.order("CLUSTER FAILOVER"))
-        }
+        Fault::HandOver => cluster
+            .servers
+            .get(replica)
+            .map_or(Ok(()), |successor| successor.order("CLUSTER FAILOVER")),
     }
 }
 
@@ -218,7 +219,7 @@ fn relieve(cluster: &mut Cluster, fault: Fault, primary: usize) -> Result<(), Fa
     let Some(server) = cluster.servers.get_mut(primary) else { return Ok(()) };
     match fault {
         Fault::Stop => server.signal(Signal::CONT),
-        Fault::Cut | Fault::Mute | Fault::Deaf | Fault::Flap => network::mend(),
+        Fault::Cut | Fault::Mute | Fault::Deaf | Fault::Flap => network::repair(),
         Fault::Kill => cluster.start(primary),
         Fault::Terminate => {
             server.reap(Duration::from_secs(15));
@@ -229,9 +230,9 @@ fn relieve(cluster: &mut Cluster, fault: Fault, primary: usize) -> Result<(), Fa
 }
 
 /// Until the former replica takes writes.
-fn wait_for(heir: &Writer) -> Result<(), Failure> {
+fn wait_for(successor: &Writer) -> Result<(), Failure> {
     let began = Instant::now();
-    while heir.look(|seen| seen.acks.len()) < ENOUGH {
+    while successor.look(|seen| seen.acks.len()) < ENOUGH {
         if began.elapsed() > TAKE_OVER {
             return Err(format!("the replica did not take over in {TAKE_OVER:?}").into());
         }

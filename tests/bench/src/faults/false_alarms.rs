@@ -37,7 +37,7 @@ const BACK: Duration = Duration::from_millis(300);
 /// Who was gone for so long may be replaced.
 const LOSS_MS: u64 = 500;
 /// Who asks for a long time is patient.
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 /// Where the questions of this file come from.
 const WATCHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 10);
 
@@ -125,7 +125,7 @@ fn highest_epoch(cluster: &Cluster) -> Result<u64, Failure> {
 /// A script that does nothing but count, for the wanted time at least: the pace of the machine is
 /// known only afterwards.
 fn compute(server: &Server) -> Result<(), Failure> {
-    let mut client = connect(WATCHER, server.address(), PATIENCE)?;
+    let mut client = connect(WATCHER, server.address(), TIMEOUT)?;
     let mut count = |steps: u64| -> Result<Duration, Failure> {
         let script = format!("local n = 0 for i = 1, {steps} do n = n + i % 7 end return n");
         let began = Instant::now();
@@ -158,7 +158,7 @@ fn throttle(server: &Server) -> Result<(), Failure> {
 /// Two gigabytes for the first shard.
 fn fill(cluster: &Cluster) -> Result<(), Failure> {
     let primary = server(cluster, cluster.roles(0)?.0)?;
-    let mut client = connect(WATCHER, primary.address(), PATIENCE)?;
+    let mut client = connect(WATCHER, primary.address(), TIMEOUT)?;
     let value = "v".repeat(VALUE_BYTES);
     let names = (0u64..).map(|n| format!("copied:{n}"));
     let ours = names.filter(|name| (BORDERS[0]..BORDERS[1]).contains(&key_slot(name.as_bytes()).0));
@@ -185,7 +185,7 @@ fn copy(cluster: &mut Cluster, program: &Rc<Program>) -> Result<(), Failure> {
     server(cluster, new)?.follow(primary)?;
     let began = Instant::now();
     while server(cluster, new)?.role()?.0 != "connected" {
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             return Err("the full copy does not end".into());
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -207,7 +207,7 @@ fn flap(cluster: &Cluster) -> Result<u64, Failure> {
     for gone_ms in GONE_MS {
         network::cut(&[ip], Way::Both)?;
         std::thread::sleep(Duration::from_millis(gone_ms));
-        network::mend()?;
+        network::repair()?;
         std::thread::sleep(BACK);
     }
     cluster.wait_whole()?;

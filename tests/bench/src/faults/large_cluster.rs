@@ -20,7 +20,7 @@ const WATCHED: Duration = Duration::from_secs(30);
 /// While they get to know each other, something is said so often.
 const SAID_EVERY: Duration = Duration::from_secs(10);
 /// How long they may take to know each other.
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Forms a cluster of so many nodes and prints its figures. They include the arbiters' work.
 pub fn run(program: &Rc<Program>, count: usize, has_arbiters: bool) -> Result<(), Failure> {
@@ -53,8 +53,8 @@ pub fn run(program: &Rc<Program>, count: usize, has_arbiters: bool) -> Result<()
             say(&format!("{ip} does not know everybody yet"));
             said = Instant::now();
         }
-        if begin.elapsed() > PATIENCE {
-            return Err(format!("{ip} does not know everybody after {PATIENCE:?}").into());
+        if begin.elapsed() > TIMEOUT {
+            return Err(format!("{ip} does not know everybody after {TIMEOUT:?}").into());
         }
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -65,7 +65,7 @@ pub fn run(program: &Rc<Program>, count: usize, has_arbiters: bool) -> Result<()
     }
     say("half of them follow the others");
     for server in &cluster.servers {
-        server.wait_well(PATIENCE)?;
+        server.wait_well(TIMEOUT)?;
     }
     if has_arbiters {
         add_arbiters(&mut cluster, program)?;
@@ -102,7 +102,7 @@ fn add_arbiters(cluster: &mut Cluster, program: &Program) -> Result<(), Failure>
         let at = cluster.spawn(&arbiter)?;
         let ip = cluster.servers[at].ip;
         let mut control = until("the arbiter listens", || {
-            connect(ip, SocketAddrV4::new(ip, CONTROL_PORT), PATIENCE).ok()
+            connect(ip, SocketAddrV4::new(ip, CONTROL_PORT), TIMEOUT).ok()
         });
         control.request(&["AUTH", "holdfast", "secret"])?;
         command = format!("{command} {}", text(&control.request(&["CLUSTER", "MYID"])?));

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_its_time_and_other_lines_tell_none() {
+    fn a_line_reports_its_time_and_other_lines_report_none() {
         let line = "2107:M 23 Nov 2026 09:15:00.123 * Ready to accept connections";
         assert_eq!(time_of_day(line), Some((9 * 3600 + 15 * 60) * 1000 + 123));
         assert_eq!(time_of_day("          _._                     9.1.2"), None);

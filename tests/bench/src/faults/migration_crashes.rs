@@ -31,7 +31,7 @@ use crate::writers::{Seen, Writer};
 const VALUES: usize = 20_000;
 /// Load before the move, and how long anything else may take.
 const WARM_UP: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest that a killed primary's last writes may have been on their way to its replica.
 const WINDOW: Duration = Duration::from_millis(100);
@@ -113,7 +113,7 @@ pub fn run(cluster: &mut Cluster) -> Result<(), Failure> {
 
 fn fill(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
-    let mut client = connect(beside(owner.ip), owner.address(), PATIENCE)?;
+    let mut client = connect(beside(owner.ip), owner.address(), TIMEOUT)?;
     for part in keys.chunks(1000) {
         let sets = part.iter().flat_map(|key| request::encode(&["SET", key, key]));
         client.write(&sets.collect::<Vec<u8>>())?;
@@ -165,7 +165,7 @@ fn one(
         cluster.servers.get(*n).ok_or("no such server")?.signal(Signal::KILL)?;
     }
     for n in &victims {
-        cluster.servers.get_mut(*n).ok_or("no such server")?.reap(PATIENCE);
+        cluster.servers.get_mut(*n).ok_or("no such server")?.reap(TIMEOUT);
     }
     for n in [source, target].iter().filter(|n| !victims.contains(n)) {
         cluster.servers.get(*n).ok_or("no such server")?.order("DEBUG MIGRATION-HOLD 0")?;
@@ -173,9 +173,10 @@ fn one(
     if let [dead] = victims.as_slice() {
         // Who comes back without data first may not be the primary again.
         wait("a successor", || {
-            let heirs = (0..cluster.servers.len()).filter(|n| n % SHARDS == dead % SHARDS);
-            let mut heirs = heirs.filter_map(|n| cluster.servers.get(n)).filter(|s| s.is_alive());
-            Ok(heirs.any(|heir| heir.role().is_ok_and(|role| role.0 == "master")))
+            let successors = (0..cluster.servers.len()).filter(|n| n % SHARDS == dead % SHARDS);
+            let mut successors =
+                successors.filter_map(|n| cluster.servers.get(n)).filter(|s| s.is_alive());
+            Ok(successors.any(|successor| successor.role().is_ok_and(|role| role.0 == "master")))
         })?;
     }
     for n in victims {
@@ -209,8 +210,8 @@ fn begin(cluster: &Cluster, stage: Stage, source: usize, target: usize) -> Resul
     }
     let (line, is_at_target) = stage.line();
     let log = if is_at_target { target.log() } else { source.log() };
-    let told = || Ok::<_, Failure>(std::fs::read_to_string(&log)?.matches(line).count());
-    let before = told()?;
+    let reported = || Ok::<_, Failure>(std::fs::read_to_string(&log)?.matches(line).count());
+    let before = reported()?;
     let id = text(&target.ask("CLUSTER MYID")?);
     let last = MOVING - 1;
     wait("a move", || {
@@ -218,13 +219,13 @@ fn begin(cluster: &Cluster, stage: Stage, source: usize, target: usize) -> Resul
         let said = source.ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {last} NODE {id}"))?;
         Ok(!matches!(said, Value::Error(_)))
     })?;
-    wait("the stage", || Ok(told()? > before))
+    wait("the stage", || Ok(reported()? > before))
 }
 
 /// Every key is at the owner and its replica, and nowhere else.
 fn check(cluster: &Cluster, keys: &[String]) -> Result<(), Failure> {
     let owner = cluster.servers.get(owner(cluster)?).ok_or("no owner")?;
-    let mut client = connect(beside(owner.ip), owner.address(), PATIENCE)?;
+    let mut client = connect(beside(owner.ip), owner.address(), TIMEOUT)?;
     for part in keys.chunks(1000) {
         let gets = part.iter().flat_map(|key| request::encode(&["GET", key]));
         client.write(&gets.collect::<Vec<u8>>())?;

@@ -33,7 +33,7 @@ const VALUE_BYTES: usize = 100;
 /// How long the rates before a move are measured.
 const BEFORE: Duration = Duration::from_secs(3);
 /// How long a move may take.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Figures of one move.
 #[derive(Debug, Clone)]
@@ -83,7 +83,7 @@ fn push(
 ) -> io::Result<Seen> {
     let mut seen = Seen { counts: vec![0; keys.len()], ..Seen::default() };
     let requests: Vec<Vec<u8>> = keys.iter().map(|key| request::encode(&["INCR", key])).collect();
-    let mut client = connect(from, owner, PATIENCE)?;
+    let mut client = connect(from, owner, TIMEOUT)?;
     let mut next = 0;
     while !over.load(Relaxed) {
         let mut waiting: Vec<usize> = (next..next + DEPTH).map(|n| n % keys.len()).collect();
@@ -113,7 +113,7 @@ fn push(
             waiting = refused;
             if let Some(new) = moved.filter(|new| *new != owner) {
                 owner = new;
-                client = connect(from, owner, PATIENCE)?;
+                client = connect(from, owner, TIMEOUT)?;
             }
         }
         seen.answered.push((Instant::now(), began.elapsed(), DEPTH));
@@ -124,9 +124,9 @@ fn push(
 impl Pusher {
     fn start(from: u8, owner: SocketAddrV4, keys: Vec<String>) -> Self {
         let over = Arc::new(AtomicBool::new(false));
-        let (theirs, told) = (keys.clone(), Arc::clone(&over));
+        let (theirs, reported) = (keys.clone(), Arc::clone(&over));
         let from = Ipv4Addr::new(127, 0, 0, from);
-        let thread = std::thread::spawn(move || push(from, owner, &theirs, &told));
+        let thread = std::thread::spawn(move || push(from, owner, &theirs, &reported));
         Self { over, thread, keys }
     }
 
@@ -144,7 +144,7 @@ impl Pusher {
 pub fn fill(cluster: &Cluster, fields: usize) -> Result<(), Failure> {
     let (primary, _) = cluster.roles(0)?;
     let address = cluster.servers.get(primary).ok_or("no such server")?.address();
-    let mut client = connect(Ipv4Addr::new(127, 0, 0, 9), address, PATIENCE)?;
+    let mut client = connect(Ipv4Addr::new(127, 0, 0, 9), address, TIMEOUT)?;
     let value = "v".repeat(VALUE_BYTES);
     let names = names(0..MOVING, VALUES);
     let large = format!("{{{}}}:large", names.first().ok_or("no name")?);
@@ -190,7 +190,7 @@ pub fn run(cluster: &Cluster, number: usize) -> Result<Move, Failure> {
     let id = text(&target.ask("CLUSTER MYID")?);
     source.order(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 {} NODE {id}", MOVING - 1))?;
     while !is_over(&source.ask("CLUSTER GETSLOTMIGRATIONS")?)? {
-        if begin.elapsed() > PATIENCE {
+        if begin.elapsed() > TIMEOUT {
             return Err("the slots do not move".into());
         }
         std::thread::sleep(Duration::from_millis(10));

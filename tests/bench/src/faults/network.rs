@@ -68,12 +68,12 @@ pub fn cut(side: &[Ipv4Addr], way: Way) -> Result<(), Failure> {
 }
 
 /// Ends the partition in the default subnet.
-pub fn mend() -> Result<(), Failure> {
-    mend_subnet(0)
+pub fn repair() -> Result<(), Failure> {
+    repair_subnet(0)
 }
 
 /// Ends the partition in one subnet.
-pub fn mend_subnet(subnet: u8) -> Result<(), Failure> {
+pub fn repair_subnet(subnet: u8) -> Result<(), Failure> {
     filter(&format!("add {0}\ndelete {0}\n", table(subnet)))
 }
 

@@ -89,29 +89,29 @@ fn replace(cluster: &mut Cluster, shard: usize, old: &[usize]) -> Result<(), Fai
     let leaving: Vec<usize> = old.iter().copied().filter(of_shard).collect();
     let coming = (0..cluster.servers.len()).filter(|n| !old.contains(n) && is_alive(cluster, *n));
     let coming: Vec<usize> = coming.filter(of_shard).collect();
-    let [heir, second] = coming.as_slice() else { return Err("two servers must come".into()) };
+    let [successor, second] = coming.as_slice() else { return Err("two servers must come".into()) };
     let mut primary = None;
     for n in &leaving {
         if server(cluster, *n)?.role()?.0 == "master" {
             primary = Some(*n);
         }
     }
-    let (heir, second) = (server(cluster, *heir)?, server(cluster, *second)?);
-    heir.follow(server(cluster, primary.ok_or("the shard has no primary")?)?)?;
-    wait("the heir is in sync", || Ok(heir.role()?.0 == "connected"))?;
+    let (successor, second) = (server(cluster, *successor)?, server(cluster, *second)?);
+    successor.follow(server(cluster, primary.ok_or("the shard has no primary")?)?)?;
+    wait("the heir is in sync", || Ok(successor.role()?.0 == "connected"))?;
     // An order is given up after five seconds; who gave it looks and says it again.
     let mut asked: Option<Instant> = None;
     wait("the heir is the primary", || {
-        if heir.role()?.0 == "master" {
+        if successor.role()?.0 == "master" {
             return Ok(true);
         }
         if asked.is_none_or(|at| at.elapsed() > FAILOVER) {
-            heir.order("CLUSTER FAILOVER")?;
+            successor.order("CLUSTER FAILOVER")?;
             asked = Some(Instant::now());
         }
         Ok(false)
     })?;
-    second.follow(heir)?;
+    second.follow(successor)?;
     wait("the second one is in sync", || Ok(second.role()?.0 == "connected"))?;
     for n in leaving {
         let id = text(&server(cluster, n)?.ask("CLUSTER MYID")?);

@@ -20,7 +20,7 @@ use crate::client::connect;
 /// Between two writes, and between two questions to one who does not take them.
 const PACE: Duration = Duration::from_millis(1);
 /// After so long without a reply nobody knows what became of a write.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An acknowledged write.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +63,7 @@ impl Writer {
             let (mut id, mut client) = (first_id, None);
             while !over.load(Relaxed) {
                 if client.is_none() {
-                    client = connect(from, to, PATIENCE).ok();
+                    client = connect(from, to, TIMEOUT).ok();
                 }
                 if let Some(open) = &mut client {
                     let said = open.request(&["RPUSH", &key, &id.to_string()]);

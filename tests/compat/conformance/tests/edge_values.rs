@@ -358,7 +358,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
 ];
 
 /// The same with a payload behind it.
-const SHORT_LIFE: &str = "RESTORE r 1 ";
+const SHORT_TTL: &str = "RESTORE r 1 ";
 
 /// Where we differ from Redis 7.0 and mean to: how the call begins, how our answer does, and why.
 const WE_DIFFER: &[(&str, &str, &str)] = &[
@@ -404,7 +404,7 @@ fn variants(calls: &str) -> Vec<String> {
     all.sort();
     all.dedup();
     all.retain(|call| {
-        !NOT_TRIED.iter().any(|(not, _)| call == not) && !call.starts_with(SHORT_LIFE)
+        !NOT_TRIED.iter().any(|(not, _)| call == not) && !call.starts_with(SHORT_TTL)
     });
     all
 }

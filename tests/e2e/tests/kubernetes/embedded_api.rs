@@ -29,8 +29,9 @@ impl Both {
         });
         self.asked += 1;
         if real != embedded {
-            let told = [real, embedded].map(|(code, parts)| format!("{code} {parts}"));
-            self.differences.push(format!("{story:.200}\n  real {}\n  ours {}", told[0], told[1]));
+            let reported = [real, embedded].map(|(code, parts)| format!("{code} {parts}"));
+            self.differences
+                .push(format!("{story:.200}\n  real {}\n  ours {}", reported[0], reported[1]));
         }
     }
 }

@@ -89,8 +89,8 @@ fn clients_outside_of_kubernetes_reach_every_node_by_its_machine() {
     let password = world.password("cache");
     let uids = || world.pods("cache").into_iter().map(|pod| pod.uid).collect::<Vec<_>>();
     let before = uids();
-    let wish = r#"{"spec":{"networking":{"external":{"type":"NodePort"}}}}"#;
-    world.kubectl(&["patch", "rediscluster", "cache", "--type=merge", "-p", wish]);
+    let requested = r#"{"spec":{"networking":{"external":{"type":"NodePort"}}}}"#;
+    world.kubectl(&["patch", "rediscluster", "cache", "--type=merge", "-p", requested]);
     let first = world.wait("an address for clients from outside", Duration::from_mins(3), || {
         let object = world.object("cache")?;
         let address = object["status"]["endpoints"]["external"][0].as_str()?.to_owned();
@@ -100,8 +100,8 @@ fn clients_outside_of_kubernetes_reach_every_node_by_its_machine() {
             Command::new("redis-cli").args(asked).args(["CLUSTER", "SLOTS"]).output().ok()?;
         let slots = text(&said.stdout);
         // Once no pod IP is left, every node has announced its external address.
-        let is_told = world.pods("cache").iter().all(|pod| !slots.contains(&pod.ip));
-        (is_told && slots.contains(host)).then_some(address)
+        let is_reported = world.pods("cache").iter().all(|pod| !slots.contains(&pod.ip));
+        (is_reported && slots.contains(host)).then_some(address)
     });
     let (host, port) = first.split_once(':').expect("host:port");
     let cli = |args: &[&str]| {

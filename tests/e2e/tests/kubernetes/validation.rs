@@ -25,9 +25,9 @@ fn bad_manifests_are_refused_with_the_name_of_the_field() {
         println!("{spec:?}: {}", refused.trim());
         assert!(refused.contains(field), "{spec:?} was refused without {field}: {refused}");
     }
-    for (name, told) in [(&*"n".repeat(41), "40"), ("my.cache", "dots"), ("1cache", "letter")] {
+    for (name, reported) in [(&*"n".repeat(41), "40"), ("my.cache", "dots"), ("1cache", "letter")] {
         let refused = world.apply(&manifest(name, "shards: 3")).expect_err(name);
-        assert!(refused.contains(told), "{refused}");
+        assert!(refused.contains(reported), "{refused}");
     }
     assert!(world.pods("bad").is_empty());
     world.end();

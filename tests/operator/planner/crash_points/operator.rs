@@ -320,7 +320,7 @@ fn effects_of(step: &Step) -> Vec<Effect> {
     let Step::DeclareDead { on, node_id, boot_id, config_epoch, evidence } = step else {
         return vec![Effect::Step(step.clone())];
     };
-    let told = on.iter().map(|address| {
+    let reported = on.iter().map(|address| {
         Effect::Step(Step::DeclareDead {
             on: vec![address.clone()],
             node_id: *node_id,
@@ -329,5 +329,5 @@ fn effects_of(step: &Step) -> Vec<Effect> {
             evidence: evidence.clone(),
         })
     });
-    told.collect()
+    reported.collect()
 }

@@ -70,19 +70,19 @@ fn in_memory() -> Value {
     json!({"shards": 3})
 }
 
-fn wish(world: &mut World, field: &str, value: Value) {
+fn set_spec(world: &mut World, field: &str, value: Value) {
     world.spec[field] = value;
 }
 
 fn user_with(world: &mut World, secrets: &[&str]) {
     world.passwords.extend(secrets.iter().map(|name| ((*name).to_owned(), (*name).to_owned())));
     let references: Vec<Value> = secrets.iter().map(|name| json!({ "name": name })).collect();
-    wish(world, "auth", json!({"users": [{"name": "app", "passwordSecretRefs": references}]}));
+    set_spec(world, "auth", json!({"users": [{"name": "app", "passwordSecretRefs": references}]}));
 }
 
 fn default_user(world: &mut World, source: Value) {
     world.passwords.extend(["mine", "other"].map(|name| (name.to_owned(), name.to_owned())));
-    wish(world, "auth", json!({ "defaultUser": source }));
+    set_spec(world, "auth", json!({ "defaultUser": source }));
 }
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -108,26 +108,26 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: nothing,
         then: &[
             (0, |world| world.spec = two_shards()),
-            (2, |world| wish(world, "shards", json!(3))),
-            (4, |world| wish(world, "replicasPerShard", json!(0))),
+            (2, |world| set_spec(world, "shards", json!(3))),
+            (4, |world| set_spec(world, "replicasPerShard", json!(0))),
         ],
     },
     Scenario {
         name: "scale out",
         before: two_shards,
-        then: &[(0, |world| wish(world, "shards", json!(3)))],
+        then: &[(0, |world| set_spec(world, "shards", json!(3)))],
     },
     Scenario {
         name: "scale in",
         before: three_shards,
-        then: &[(0, |world| wish(world, "shards", json!(2)))],
+        then: &[(0, |world| set_spec(world, "shards", json!(2)))],
     },
     Scenario {
         name: "scale out, and back meanwhile",
         before: two_shards,
         then: &[
-            (0, |world| wish(world, "shards", json!(3))),
-            (8, |world| wish(world, "shards", json!(2))),
+            (0, |world| set_spec(world, "shards", json!(3))),
+            (8, |world| set_spec(world, "shards", json!(2))),
         ],
     },
     Scenario {
@@ -135,25 +135,25 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: three_shards,
         then: &[
             (0, |world| world.key_bytes = Some(|slot| if slot < 1000 { 100_000 } else { 1000 })),
-            (0, |world| wish(world, "rebalance", json!({"policy": "Memory"}))),
-            (3, |world| wish(world, "shards", json!(2))),
+            (0, |world| set_spec(world, "rebalance", json!({"policy": "Memory"}))),
+            (3, |world| set_spec(world, "shards", json!(2))),
         ],
     },
     Scenario {
         name: "arbiters are added, replaced by an update, and removed",
         before: two_shards,
         then: &[
-            (0, |world| wish(world, "arbiters", json!({"enabled": true}))),
-            (10, |world| wish(world, "image", json!({"tag": "2"}))),
-            (60, |world| wish(world, "arbiters", json!({"enabled": false}))),
+            (0, |world| set_spec(world, "arbiters", json!({"enabled": true}))),
+            (10, |world| set_spec(world, "image", json!({"tag": "2"}))),
+            (60, |world| set_spec(world, "arbiters", json!({"enabled": false}))),
         ],
     },
     Scenario {
         name: "with arbiters to three shards and back",
         before: with_arbiters,
         then: &[
-            (0, |world| wish(world, "shards", json!(3))),
-            (30, |world| wish(world, "shards", json!(1))),
+            (0, |world| set_spec(world, "shards", json!(3))),
+            (30, |world| set_spec(world, "shards", json!(1))),
         ],
     },
     Scenario {
@@ -178,43 +178,43 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "to standalone mode, and on to two shards",
         before: with_arbiters,
         then: &[
-            (0, |world| wish(world, "mode", json!("Standalone"))),
-            (10, |world| wish(world, "mode", json!("Cluster"))),
-            (10, |world| wish(world, "shards", json!(2))),
+            (0, |world| set_spec(world, "mode", json!("Standalone"))),
+            (10, |world| set_spec(world, "mode", json!("Cluster"))),
+            (10, |world| set_spec(world, "shards", json!(2))),
         ],
     },
     Scenario {
         name: "a replica more",
         before: two_shards,
-        then: &[(0, |world| wish(world, "replicasPerShard", json!(2)))],
+        then: &[(0, |world| set_spec(world, "replicasPerShard", json!(2)))],
     },
     Scenario {
         name: "no replicas any more",
         before: two_shards,
-        then: &[(0, |world| wish(world, "replicasPerShard", json!(0)))],
+        then: &[(0, |world| set_spec(world, "replicasPerShard", json!(0)))],
     },
     Scenario {
         name: "another image",
         before: two_shards,
-        then: &[(0, |world| wish(world, "image", json!({"tag": "2"})))],
+        then: &[(0, |world| set_spec(world, "image", json!({"tag": "2"})))],
     },
     Scenario {
         name: "another image, in memory",
         before: in_memory,
-        then: &[(0, |world| wish(world, "image", json!({"tag": "2"})))],
+        then: &[(0, |world| set_spec(world, "image", json!({"tag": "2"})))],
     },
     Scenario {
         name: "another image, and back meanwhile",
         before: two_shards,
         then: &[
-            (0, |world| wish(world, "image", json!({"tag": "2"}))),
-            (5, |world| wish(world, "image", json!({"tag": "1"}))),
+            (0, |world| set_spec(world, "image", json!({"tag": "2"}))),
+            (5, |world| set_spec(world, "image", json!({"tag": "1"}))),
         ],
     },
     Scenario {
         name: "an option that needs a restart, in all shards at once",
         before: || json!({"shards": 2, "update": {"maxParallelShards": 2}}),
-        then: &[(0, |world| wish(world, "config", json!({"tcp-backlog": 1024})))],
+        then: &[(0, |world| set_spec(world, "config", json!({"tcp-backlog": 1024})))],
     },
     Scenario {
         name: "a user's password is rotated",
@@ -230,7 +230,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: two_shards,
         then: &[(0, |world| {
             world.spec["storage"]["labels"] = json!({"team": "shop"});
-            wish(world, "podTemplate", json!({"volumes": [{"name": "a", "emptyDir": {}}]}));
+            set_spec(world, "podTemplate", json!({"volumes": [{"name": "a", "emptyDir": {}}]}));
         })],
     },
     Scenario {
@@ -264,13 +264,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: two_shards,
         then: &[(0, |world| {
             let tls = json!({"issuerRef": {"name": "ca"}, "bus": false, "plaintextPort": true});
-            wish(world, "tls", tls);
+            set_spec(world, "tls", tls);
         })],
     },
     Scenario {
         name: "TLS is turned on, and the plaintext port is closed",
         before: two_shards,
-        then: &[(0, |world| wish(world, "tls", json!({"issuerRef": {"name": "ca"}})))],
+        then: &[(0, |world| set_spec(world, "tls", json!({"issuerRef": {"name": "ca"}})))],
     },
     Scenario {
         name: "TLS is turned off",
@@ -304,7 +304,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "an option that changes in use",
         before: two_shards,
-        then: &[(0, |world| wish(world, "config", json!({"maxclients": 500})))],
+        then: &[(0, |world| set_spec(world, "config", json!({"maxclients": 500})))],
     },
     Scenario {
         name: "a primary's process dies",
@@ -341,7 +341,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: three_shards,
         then: &[
             (0, |world| world.spec["storage"]["size"] = json!("2Gi")),
-            (1, |world| wish(world, "shards", json!(2))),
+            (1, |world| set_spec(world, "shards", json!(2))),
         ],
     },
     Scenario {
@@ -370,14 +370,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "storage gets another persistence mode",
         before: three_shards,
-        then: &[(0, |world| wish(world, "persistence", json!({"mode": "snapshot"})))],
+        then: &[(0, |world| set_spec(world, "persistence", json!({"mode": "snapshot"})))],
     },
     Scenario {
         name: "a person names a primary",
         before: three_shards,
         then: &[(0, |world| {
-            let wished = ("holdfast.dev/failover".to_owned(), "cache-1-1".to_owned());
-            world.annotations.extend([wished]);
+            let desired = ("holdfast.dev/failover".to_owned(), "cache-1-1".to_owned());
+            world.annotations.extend([desired]);
         })],
     },
     Scenario {
@@ -408,20 +408,20 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "no budgets any more",
         before: two_shards,
-        then: &[(0, |world| wish(world, "podDisruptionBudget", json!({"enabled": false})))],
+        then: &[(0, |world| set_spec(world, "podDisruptionBudget", json!({"enabled": false})))],
     },
     Scenario {
         name: "made anew over its volumes",
         before: three_shards,
-        then: &[(0, World::make_anew)],
+        then: &[(0, World::recreate)],
     },
     Scenario {
         name: "made anew with a shard less, and again meanwhile",
         before: three_shards,
         then: &[
-            (0, World::make_anew),
-            (0, |world| wish(world, "shards", json!(2))),
-            (5, World::make_anew),
+            (0, World::recreate),
+            (0, |world| set_spec(world, "shards", json!(2))),
+            (5, World::recreate),
         ],
     },
     Scenario {
@@ -449,19 +449,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: two_shards,
         then: &[
             (0, |world| world.edit_set("cache-1 restart")),
-            (0, |world| wish(world, "hibernate", json!(true))),
-            (24, |world| wish(world, "replicasPerShard", json!(2))),
+            (0, |world| set_spec(world, "hibernate", json!(true))),
+            (24, |world| set_spec(world, "replicasPerShard", json!(2))),
             (26, |world| world.objects.retain(|(_, name), _| name != "cache-config")),
-            (26, |world| wish(world, "hibernate", json!(false))),
+            (26, |world| set_spec(world, "hibernate", json!(false))),
         ],
     },
     Scenario {
         name: "hibernate during a scale-in, and wake early",
         before: three_shards,
         then: &[
-            (0, |world| wish(world, "shards", json!(2))),
-            (2, |world| wish(world, "hibernate", json!(true))),
-            (6, |world| wish(world, "hibernate", json!(false))),
+            (0, |world| set_spec(world, "shards", json!(2))),
+            (2, |world| set_spec(world, "hibernate", json!(true))),
+            (6, |world| set_spec(world, "hibernate", json!(false))),
         ],
     },
     Scenario {
@@ -477,14 +477,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "protect",
         before: two_shards,
-        then: &[(0, |world| wish(world, "deletionPolicy", json!("Protect")))],
+        then: &[(0, |world| set_spec(world, "deletionPolicy", json!("Protect")))],
     },
     Scenario {
         name: "delete what is protected, and let it go",
         before: || json!({"shards": 2, "deletionPolicy": "Protect"}),
         then: &[
             (0, World::delete_in_the_foreground),
-            (2, |world| wish(world, "deletionPolicy", json!("Delete"))),
+            (2, |world| set_spec(world, "deletionPolicy", json!("Delete"))),
         ],
     },
 ];

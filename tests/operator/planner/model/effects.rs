@@ -394,7 +394,7 @@ impl World {
         if self.nodes[&id].primary != Some(primary) {
             return Err("it does not follow that primary".into());
         }
-        let (is_alive, is_lame) = (self.nodes[&primary].alive, self.nodes[&primary].lame);
+        let (is_alive, has_lost_data) = (self.nodes[&primary].alive, self.nodes[&primary].lame);
         match mode {
             FailoverMode::Graceful if !is_alive => return Err("the primary does not answer".into()),
             // A switchover waits until the replica has every write.
@@ -407,7 +407,7 @@ impl World {
             FailoverMode::Takeover if proof.is_none() => {
                 self.violations.push(format!("{on} took over without proof"));
             }
-            FailoverMode::Takeover if is_alive && !is_lame => {
+            FailoverMode::Takeover if is_alive && !has_lost_data => {
                 self.violations.push(format!("{on} took over from a living primary"));
             }
             _ => {}
@@ -427,8 +427,8 @@ impl World {
         }
         for address in on {
             if let Ok(node) = self.at(address) {
-                let is_this_life = self.nodes[&id].boot_id == boot_id;
-                if is_this_life {
+                let is_this_incarnation = self.nodes[&id].boot_id == boot_id;
+                if is_this_incarnation {
                     self.nodes.get_mut(&node).unwrap().failed.insert(id);
                 }
             }

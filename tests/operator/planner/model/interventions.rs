@@ -26,7 +26,7 @@ impl World {
 
     /// Deletes the object and everything it owns except the volumes, then recreates it with the
     /// same name.
-    pub(crate) fn make_anew(&mut self) {
+    pub(crate) fn recreate(&mut self) {
         self.pods.values_mut().for_each(|pod| pod.deleting = true);
         self.remove_pods();
         self.kill_lingering();

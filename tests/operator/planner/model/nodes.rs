@@ -28,7 +28,7 @@ pub(crate) struct Node {
     pub(crate) gone: bool,
     pub(crate) lame: bool,
     /// It began with the keys of a node whose nodes.conf was lost.
-    pub(crate) is_heir: bool,
+    pub(crate) is_successor: bool,
     /// A boot state in which it responds but does not serve, until the test clears it.
     pub(crate) boot: Option<BootState>,
     pub(crate) pod: String,
@@ -73,7 +73,10 @@ pub(crate) struct Node {
 
 impl Node {
     pub(super) fn has_orphaned_data(&self) -> bool {
-        self.is_heir && self.primary.is_none() && self.slots.is_empty() && !self.keyed.is_empty()
+        self.is_successor
+            && self.primary.is_none()
+            && self.slots.is_empty()
+            && !self.keyed.is_empty()
     }
 }
 
@@ -94,9 +97,10 @@ impl World {
         self.kill(pod, false);
         let old = self.node_in(pod).unwrap();
         old.gone = true;
-        let heir = Node { keyed: std::mem::take(&mut old.keyed), is_heir: true, ..Node::default() };
+        let successor =
+            Node { keyed: std::mem::take(&mut old.keyed), is_successor: true, ..Node::default() };
         let id = id_of(self.fresh());
-        self.nodes.insert(id, heir);
+        self.nodes.insert(id, successor);
         self.volumes.get_mut(&format!("data-{pod}")).unwrap().1 = Some(id);
     }
 

@@ -15,7 +15,7 @@ use super::*;
 use crate::disk::aof_files::syscalls::tests::MEDIUM;
 use crate::disk::load::{LoadOptions, Loaded, Loader};
 
-const LIVES: usize = 10;
+const INCARNATIONS: usize = 10;
 const PAGE: usize = 4096;
 
 /// A seeded random number generator, so that a failure is reproducible.
@@ -118,7 +118,7 @@ impl Machine<'_> {
     }
 
     fn live(&mut self, life: usize) {
-        let (mut disk, told) = disk_in(&self.names.dir);
+        let (mut disk, reported) = disk_in(&self.names.dir);
         disk.take(ToDisk::Open { set: Box::new(self.start()), offset: self.end() });
         let names = StreamNames { id: [b'0' + life as u8; 40], second: None };
         // The random generator, not the clock, decides when a second has passed.
@@ -146,7 +146,7 @@ impl Machine<'_> {
         }
         self.append(&mut disk, names);
         disk.write();
-        told.try_iter().for_each(|message| self.hear(&message));
+        reported.try_iter().for_each(|message| self.hear(&message));
     }
 
     fn hear(&mut self, message: &ToCore) {
@@ -215,14 +215,14 @@ fn after_a_torn_crash_everything_synced_is_there_and_of_the_rest_a_beginning() {
             written: 0,
             counts: &mut counts,
         };
-        for life in 0..LIVES {
+        for life in 0..INCARNATIONS {
             machine.live(life);
             machine.crash();
         }
         machine.start();
         MEDIUM.take();
     }
-    println!("{seed} seeds of {LIVES} lives: {counts:?}");
+    println!("{seed} seeds of {INCARNATIONS} lives: {counts:?}");
     let Counts { torn, lost_pages, kills, rewrites, refused_writes, failed_syncs } = counts;
     assert!(![torn, lost_pages, kills, rewrites, refused_writes, failed_syncs].contains(&0));
 }

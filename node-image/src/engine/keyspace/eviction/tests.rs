@@ -40,7 +40,7 @@ fn what_goes_is_an_effect_each_and_only_as_much_goes_as_must() {
 }
 
 #[test]
-fn a_replica_removes_nothing_and_when_told_to_its_log_hears_nothing_of_it() {
+fn a_replica_removes_nothing_and_when_configured_to_its_log_hears_nothing_of_it() {
     let mut core = overfull("allkeys-lru", 8);
     let address = crate::engine::replication::PrimaryAddress {
         host: "127.0.0.1".into(),

@@ -75,7 +75,7 @@ fn errors_are_those_that_clients_know() {
 }
 
 #[test]
-fn a_stranger_may_send_little() {
+fn an_unauthenticated_client_may_send_little() {
     let read = |bytes: &[u8]| {
         let (_, _, error) = read_all(&mut Parser::new(), bytes, &Limits::UNAUTHENTICATED);
         error.map(|error| error.0).unwrap_or_default()

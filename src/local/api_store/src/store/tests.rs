@@ -136,7 +136,7 @@ fn an_unknown_field_is_refused_warned_of_or_dropped() {
 }
 
 #[test]
-fn generation_counts_wishes_and_a_no_op_is_no_event() {
+fn generation_counts_specs_and_a_no_op_is_no_event() {
     let mut store = store();
     create(&mut store, 3);
     merge(&mut store, json!({"metadata": {"labels": {"a": "b"}}})).unwrap();
@@ -148,7 +148,7 @@ fn generation_counts_wishes_and_a_no_op_is_no_event() {
 }
 
 #[test]
-fn status_is_written_only_through_its_door_and_spec_only_through_the_other() {
+fn status_is_written_only_through_its_subresource_and_spec_only_outside_it() {
     let mut store = store();
     create(&mut store, 3);
     let both = json!({"spec": {"shards": 5}, "status": {"phase": "Ready"}});
@@ -371,7 +371,7 @@ fn a_watch_sees_each_change_once_and_through_its_selector() {
 }
 
 #[test]
-fn a_watch_from_before_the_history_is_told_that_it_has_expired() {
+fn a_watch_from_before_the_history_learns_that_it_has_expired() {
     let mut store = store();
     create(&mut store, 3);
     let start = store.revision();

@@ -218,7 +218,7 @@ fn release(
             members.iter().filter(|n| **n != victim).try_for_each(|n| shards.cluster.start(*n))
         }
         Kind::Stop => shards.cluster.servers[victim].signal(Signal::CONT),
-        Kind::Partition | Kind::DropOutgoing | Kind::DropIncoming => network::mend_subnet(subnet),
+        Kind::Partition | Kind::DropOutgoing | Kind::DropIncoming => network::repair_subnet(subnet),
         Kind::CutThenKill | Kind::StopThenKill => {
             kill(shards, &[primary])?;
             // The partition moves to the dead primary, or the kernel would still deliver the
@@ -227,7 +227,7 @@ fn release(
             shards.cluster.servers[victim].signal(Signal::CONT)?;
             await_failover(shards, members);
             sleep(MARGIN);
-            network::mend_subnet(subnet)?;
+            network::repair_subnet(subnet)?;
             shards.cluster.start(primary)
         }
     }

@@ -13,16 +13,16 @@ use serde_json::json;
 /// Blocks updates to EndpointSlices, so DNS answers stay stale for longer than in any cache.
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
-fn the_cluster_forms_again_while_dns_tells_the_old_addresses() {
+fn the_cluster_forms_again_while_dns_returns_the_old_addresses() {
     let world = World::on_rig("old-dns");
     world.create("cache", DURABLE);
     let (name, password) = (&world.namespace, world.password("cache"));
-    let is_told = |pod: &Pod| {
+    let is_reported = |pod: &Pod| {
         let host = format!("{}.cache-nodes.{name}.svc.cluster.local:6379", pod.name);
         host.to_socket_addrs().is_ok_and(|mut all| all.any(|at| at.ip().to_string() == pod.ip))
     };
     let before = world.pods("cache");
-    world.wait("DNS knows all pods", PATIENCE, || before.iter().all(is_told).then_some(()));
+    world.wait("DNS knows all pods", PATIENCE, || before.iter().all(is_reported).then_some(()));
     let policy = json!({
         "matchConstraints": {"resourceRules": [{"apiGroups": ["discovery.k8s.io"],
             "apiVersions": ["*"], "operations": ["*"], "resources": ["endpointslices"]}]},
@@ -45,7 +45,7 @@ fn the_cluster_forms_again_while_dns_tells_the_old_addresses() {
     world.wait_whole("cache", &password);
     println!("whole after {:.1?} with old answers", began.elapsed());
     world.change("cache", json!({"shards": 4}));
-    assert!(before.iter().all(is_told) && !world.pods("cache").iter().any(is_told));
+    assert!(before.iter().all(is_reported) && !world.pods("cache").iter().any(is_reported));
     world.kubectl(&["delete", &kinds.join(","), name]);
     load.finish(&world, "cache", &[]).assert_kept();
     world.end();

@@ -23,9 +23,9 @@ fn strikes(
     what: &str,
     rival: &str,
     harm: impl Fn(&Pod),
-    mend: impl Fn(&Pod),
+    repair: impl Fn(&Pod),
 ) -> u64 {
-    let outcomes = (0..rounds(1, 4)).map(|round| strike(world, round, &harm, &mend));
+    let outcomes = (0..rounds(1, 4)).map(|round| strike(world, round, &harm, &repair));
     let (gaps, lost): (Vec<_>, Vec<_>) = outcomes.map(|one| (one.longest_gap(), one.lost)).unzip();
     println!("| {what} | {rival} | {}, lost {lost:?} |", summary(&gaps));
     lost.iter().sum()

@@ -9,7 +9,7 @@ use holdfast_e2e::world::run;
 use holdfast_e2e::{Load, World, program};
 
 /// The kubelet updates a mounted Secret within its sync period plus its cache TTL.
-const SECRET_PATIENCE: Duration = Duration::from_secs(240);
+const SECRET_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Sends one command over TLS. An error reply is returned like any other.
 fn ask(ca: &Path, ip: &str, login: &[&str], words: &[&str]) -> String {
@@ -49,30 +49,30 @@ fn certificate_password_and_users_change_without_a_restart() {
 
     let new = ["-a", "marked-second"];
     for pod in &pods {
-        world.wait(&format!("{} takes the new password", pod.name), SECRET_PATIENCE, || {
+        world.wait(&format!("{} takes the new password", pod.name), SECRET_TIMEOUT, || {
             // The old password stays valid until long after every pod has the new one.
             assert_eq!(ask(&pod.ip, &old, &["PING"]), "PONG", "{}", pod.name);
             (ask(&pod.ip, &new, &["PING"]) == "PONG").then_some(())
         });
         // Replicas must reconnect even while only some pods have the new password.
         let cut = ask(&pod.ip, &new, &["CLIENT", "KILL", "TYPE", "replica"]);
-        world.wait(&format!("{} has its replica again", pod.name), SECRET_PATIENCE, || {
+        world.wait(&format!("{} has its replica again", pod.name), SECRET_TIMEOUT, || {
             let info = ask(&pod.ip, &new, &["INFO", "replication"]);
             (cut == "0" || info.contains("state=online")).then_some(())
         });
-        world.wait(&format!("{} shows the new certificate", pod.name), SECRET_PATIENCE, || {
+        world.wait(&format!("{} shows the new certificate", pod.name), SECRET_TIMEOUT, || {
             let info = ask(&pod.ip, &new, &["INFO", "server"]);
             let revision = info.lines().find_map(|line| line.trim().strip_prefix("tls_revision:"));
             revision.is_some_and(|revision| revision != "1").then_some(())
         });
     }
-    world.wait("every node has the users", SECRET_PATIENCE, || {
+    world.wait("every node has the users", SECRET_TIMEOUT, || {
         let object = world.object("cache")?;
         let conditions = object.pointer("/status/conditions")?.as_array()?.clone();
         let applied = conditions.iter().find(|found| found["type"] == "CredentialsApplied")?;
         (applied["status"] == "True" && applied["observedGeneration"] == 2).then_some(())
     });
-    world.wait("the status names the new certificate", SECRET_PATIENCE, || {
+    world.wait("the status names the new certificate", SECRET_TIMEOUT, || {
         (serial() != first_serial).then_some(())
     });
     let verify = format!(

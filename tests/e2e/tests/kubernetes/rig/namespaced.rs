@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 /// All other tests run with the `clusterWide` permissions.
 #[test]
 #[ignore = "needs tests/rig (HOLDFAST_E2E_CONTEXT)"]
-fn the_rights_of_one_namespace_do_for_a_cluster_s_whole_life() {
+fn the_rights_of_one_namespace_do_for_a_cluster_s_whole_lifecycle() {
     let world = World::on_rig("namespaced");
-    while_watching_only(&world.namespace, || live_a_whole_life(&world));
+    while_watching_only(&world.namespace, || run_a_whole_lifecycle(&world));
     world.end();
 }
 
@@ -48,7 +48,7 @@ fn while_watching_only(namespace: &str, test: impl FnOnce() + std::panic::Unwind
     life.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
 }
 
-fn live_a_whole_life(world: &World) {
+fn run_a_whole_lifecycle(world: &World) {
     assert!(!helm(&["get", "manifest", "holdfast"]).contains("kind: ClusterRoleBinding"));
     helm(&["test", "holdfast"]);
     world.kubectl(&["create", "secret", "generic", "app", "--from-literal=password=not-told-3f9a"]);
