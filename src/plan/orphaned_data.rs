@@ -10,7 +10,8 @@ use super::topology::{Leader, Member, Topology};
 use super::{Plan, Step, WaitingFor};
 
 fn is_served(topology: &Topology<'_>, shard: u16) -> bool {
-    matches!(topology.leader(shard), Leader::Member(it) if !it.slots.is_empty() && !it.has_lost_data())
+    let leader = topology.leader(shard);
+    matches!(leader, Leader::Member(it) if !it.slots.is_empty() && !it.has_lost_data())
 }
 
 /// The node with the most of such data, in this shard or in any that has no primary.

@@ -12,3 +12,4 @@ mod licences;
 mod node_layers;
 mod operator_stages;
 mod sources;
+mod vocabulary;
