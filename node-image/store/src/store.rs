@@ -29,6 +29,7 @@ use crate::{
 };
 
 mod census;
+mod change_feed;
 pub(crate) mod db;
 mod defrag;
 mod evict;
@@ -43,6 +44,7 @@ mod scratch;
 mod usage;
 mod value_mut;
 
+pub use change_feed::Change;
 use db::Db;
 pub use defrag::Defrag;
 pub use evict::{EvictBy, Eviction, Victim};
@@ -107,6 +109,7 @@ pub struct Store {
     /// Slots whose keys are hidden, because they are being imported or removed.
     hidden: SlotSet,
     copies: incremental_copy::Copies,
+    feed: change_feed::ChangeFeed,
 }
 
 impl Store {
@@ -133,6 +136,7 @@ impl Store {
             known: LocationCache::new(config),
             hidden: SlotSet::new(),
             copies: incremental_copy::Copies::default(),
+            feed: change_feed::ChangeFeed::default(),
         }
     }
 
@@ -283,6 +287,7 @@ impl Store {
         let id = target.id;
         let slot = target.slots.get_mut(place.slot)?.as_deref_mut()?;
         let entry = slot.table.at_mut(at)?;
+        self.feed.key(id, key);
         self.cuts.before_change(id, place.slot, place.hash, entry);
         entry.set_cut(self.cuts.now());
         entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
@@ -345,6 +350,7 @@ impl Store {
         let place = self.place(key);
         let deadline_ms = deadline_of(expiry_ms);
         let Some(target) = self.dbs.get_mut(db) else { return };
+        self.feed.key(target.id, key);
         let cut = self.cuts.now();
         if let Some(at) = target.locate(place.slot, place.hash, key) {
             if let Some(entry) = target.at(place.slot, at) {
@@ -375,6 +381,7 @@ impl Store {
             self.cuts.before_end(target.id, place.slot, place.hash, entry);
         }
         let entry = target.remove(place.slot, place.hash, key)?;
+        self.feed.key(target.id, key);
         self.entry_bytes -= entry.bytes();
         Some(entry)
     }
@@ -428,6 +435,7 @@ impl Store {
         let Some(at) = self.live(db, place, key, now_ms) else { return false };
         let Some(target) = self.dbs.get_mut(db) else { return false };
         if let Some(entry) = target.at(place.slot, at) {
+            self.feed.key(target.id, key);
             self.cuts.before_change(target.id, place.slot, place.hash, entry);
             entry.set_cut(self.cuts.now());
         }

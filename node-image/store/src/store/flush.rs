@@ -174,6 +174,7 @@ impl Store {
         let removed = taken.table.len();
         let bytes = taken.bytes + taken.own_bytes();
         let table = Arc::new(Flushed { table: taken.table, bytes });
+        self.feed.table(target.id, slot);
         self.cuts.before_flush(target.id, slot, &table);
         self.lazy_free.queue_table(table);
         removed
@@ -189,12 +190,14 @@ impl Store {
             return true;
         }
         self.dbs.swap(left, right);
+        self.feed.swap(left, right);
         true
     }
 
     /// Replaces all keys with those of another store with the same settings, at the end of a full
     /// sync. Running snapshots still emit the old keys.
     pub fn adopt(&mut self, other: Self) {
+        self.feed.all();
         self.flush_all();
         self.cuts.end_walks();
         self.dbs = other.dbs;

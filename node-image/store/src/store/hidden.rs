@@ -11,6 +11,7 @@ impl Store {
     /// Sets the slots whose keys are hidden from counts, scans and random selection. Those keys are
     /// also exempt from active expiry and eviction.
     pub fn hide_slots(&mut self, slots: SlotSet) {
+        self.feed.hidden(&self.hidden, &slots);
         self.hidden = slots;
     }
 

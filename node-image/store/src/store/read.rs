@@ -56,6 +56,7 @@ impl Store {
         let Content::Int(old) = entry.content() else { return None };
         let changed = change(old);
         if let Ok(new) = changed {
+            self.feed.key(id, key);
             self.cuts.before_change(id, place.slot, place.hash, entry);
             entry.set_cut(self.cuts.now());
             entry.set_access(self.tracking.used(entry.access(), now_ms, &mut self.random));
