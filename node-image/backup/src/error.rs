@@ -7,7 +7,7 @@ use holdfast_wire::backup_agent::Failure;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
-/// The kinds of errors. Their names are released.
+/// The kinds of errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
     AccessDenied,
@@ -28,6 +28,27 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
+    /// The released name, which a rename of the variant must not change.
+    fn name(self) -> &'static str {
+        match self {
+            Self::AccessDenied => "AccessDenied",
+            Self::BackupNotFound => "BackupNotFound",
+            Self::BucketNotFound => "BucketNotFound",
+            Self::ClusterUnavailable => "ClusterUnavailable",
+            Self::ContentMismatch => "ContentMismatch",
+            Self::CorruptObject => "CorruptObject",
+            Self::InvalidSettings => "InvalidSettings",
+            Self::MissingObject => "MissingObject",
+            Self::OutsideWindow => "OutsideWindow",
+            Self::SourceLostData => "SourceLostData",
+            Self::SourceUnavailable => "SourceUnavailable",
+            Self::StoreFull => "StoreFull",
+            Self::StoreUnavailable => "StoreUnavailable",
+            Self::TargetTooSmall => "TargetTooSmall",
+            Self::UnsupportedData => "UnsupportedData",
+        }
+    }
+
     pub(crate) fn error(self, message: impl std::fmt::Display) -> Error {
         Error { reason: self, message: message.to_string() }
     }
@@ -63,7 +84,7 @@ impl Error {
 
 impl From<&Error> for Failure {
     fn from(error: &Error) -> Self {
-        Self { reason: format!("{:?}", error.reason), message: format!("{:.900}", error.message) }
+        Self { reason: error.reason.name().to_owned(), message: format!("{:.900}", error.message) }
     }
 }
 

@@ -6,7 +6,6 @@
 
 pub(crate) mod certificates;
 
-use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
@@ -24,6 +23,7 @@ use signal_hook::iterator::Signals;
 use super::{check, client};
 use crate::base::clock::unix_ms;
 use crate::commands::table;
+use crate::config::secrets::hex;
 use crate::config::{Config, Name, allocator, cpu_affinity, logging, open_files};
 use crate::disk::load::LoadError;
 use crate::engine::acl::{self, mounted};
@@ -356,13 +356,4 @@ fn random<const N: usize>() -> Result<[u8; N], StartError> {
     getrandom::fill(&mut bytes)
         .map_err(|e| StartError::Other(format!("failed to get random bytes: {e}")))?;
     Ok(bytes)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        // Writing into a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }

@@ -3,7 +3,7 @@
 //! It joins the script's unit of work, so all its effects enter the log as one transaction and the
 //! script itself is never logged. The checks, their order and their error texts match Valkey.
 
-use holdfast_cluster::{Access, ClientListener, Presence, Route};
+use holdfast_cluster::{Access, Down, Presence, Route};
 use holdfast_wire::resp::ReplyBuf;
 use holdfast_wire::slot::{Slot, key_slot};
 
@@ -239,18 +239,13 @@ fn check_served(
     };
     match routing.route(slot, access, presence) {
         Route::Here => Ok(()),
-        other => {
-            let text = other.error(slot, ClientListener::default()).unwrap_or_default();
-            Err(match (text.starts_with("CLUSTERDOWN"), access.write && text.contains("only")) {
-                (true, true) => CommandError::new(
-                    "ERR Script attempted to execute a write command while the cluster is down \
-                     and readonly",
-                ),
-                (true, false) => CommandError::new(
-                    "ERR Script attempted to execute a command while the cluster is down",
-                ),
-                _ => NOT_LOCAL,
-            })
-        }
+        Route::Down(Down::ReadOnly) if access.write => Err(CommandError::new(
+            "ERR Script attempted to execute a write command while the cluster is down and \
+             readonly",
+        )),
+        Route::Down(_) => Err(CommandError::new(
+            "ERR Script attempted to execute a command while the cluster is down",
+        )),
+        Route::Moved(_) | Route::Ask(_) | Route::TryAgain => Err(NOT_LOCAL),
     }
 }
