@@ -118,7 +118,11 @@ fn every_sample_becomes_ready_and_goes_with_its_namespace() {
     for applied in
         world.kubectl(&["apply", "-o=name", "-f", &in_repository("crds/samples")]).lines()
     {
-        world.wait_ready(applied.rsplit('/').next().unwrap(), PATIENCE);
+        let name = applied.rsplit('/').next().unwrap();
+        // A restore or an import waits for a source, which the user provides.
+        if world.object(name).unwrap()["spec"]["bootstrap"].is_null() {
+            world.wait_ready(name, PATIENCE);
+        }
     }
     // This adds a finalizer, which must not block the namespace's deletion.
     world.change("durable", json!({"storage": {"retention": {"whenDeleted": "Delete"}}}));
