@@ -19,20 +19,22 @@ rig_up() {
 }
 
 # Installs the chart with the images tagged "ci".
-install_chart() {
-  in_rig helm install holdfast charts/holdfast --namespace holdfast-system --create-namespace \
-    --wait --timeout 120s --set image.tag=ci --set nodeImage.tag=ci --set clusterWide=true
-}
+INSTALL_CHART=(helm install holdfast charts/holdfast --namespace holdfast-system --create-namespace
+  --wait --timeout 120s --set image.tag=ci --set nodeImage.tag=ci --set clusterWide=true)
+install_chart() { in_rig "${INSTALL_CHART[@]}"; }
 
-# end_to_end FILTER...: with --workspace, so that the features match and nothing is compiled again.
+# With --workspace, so that the features match and nothing is compiled again.
+END_TO_END=(cargo test --offline --locked --workspace --test kubernetes -- --ignored)
+
+# end_to_end FILTER...
 end_to_end() {
   need tests
-  local filter run=(cargo test --offline --locked --workspace --test kubernetes -- --ignored)
+  local filter
   for filter; do
-    "${run[@]}" --list "$filter" 2>/dev/null | grep ': test$' || {
+    "${END_TO_END[@]}" --list "$filter" 2>/dev/null | grep ': test$' || {
       echo "no end-to-end test matches $filter"
       return 1
     }
   done
-  in_rig "${run[@]}" --test-threads=1 --nocapture "$@"
+  in_rig "${END_TO_END[@]}" --test-threads=1 --nocapture "$@"
 }

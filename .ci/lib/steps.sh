@@ -1,9 +1,9 @@
 # shellcheck shell=bash
 # The step runner of .ci/run and .ci/full.
 #
-# A step is a function `step_NAME`. The first step that fails ends the run, and a step that cannot
-# run fails. A product, such as a build, is a function `make_NAME`. It is made once per run: by
-# `prepare` in the background, or by the first step that calls `need NAME`.
+# A step is a function `step_NAME`. A step that cannot run fails. A product, such as a build, is a
+# function `make_NAME`. It is made once per run: by `prepare` in the background, or by the first
+# step that calls `need NAME`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 ROOT=$PWD
@@ -34,7 +34,17 @@ finish() {
 }
 trap finish EXIT
 
-# Never call this in a condition: bash would ignore failures inside the steps.
+check_steps() {
+  local step
+  for step; do
+    ! declare -F "step_${step//-/_}" >/dev/null || continue
+    echo "no step is named $step; there are: $(compgen -A function step_ | cut -c6- | tr '_\n' '- ')" >&2
+    exit 2
+  done
+}
+
+# Stops at the first failure. Never call this or `run_every_step` in a condition: bash would ignore
+# failures inside the steps.
 run_steps() {
   for STEP; do
     BEGAN=$SECONDS
@@ -42,6 +52,43 @@ run_steps() {
     "step_${STEP//-/_}"
     echo "=== passed: $STEP in $((SECONDS - BEGAN)) s"
   done
+}
+
+# The results of each step, and its log. They count only for the same content of the checkout.
+results_folder() {
+  local content
+  content=$({ git rev-parse HEAD && git diff --binary HEAD &&
+    git ls-files -z --others --exclude-standard --exclude=/target | xargs -0r sha256sum; } | sha256sum)
+  echo "$OUT-results/${content:0:12}"
+}
+
+has_passed() { grep -qs '^passed ' "$RESULTS/$1"; }
+
+# Goes on after a failure, and skips the steps that have passed in $RESULTS. Ends with a table.
+run_every_step() {
+  local step began result took failed=()
+  mkdir -p "$RESULTS"
+  for step; do
+    ! has_passed "$step" || continue
+    began=$SECONDS result=passed
+    set +e
+    (
+      set -e
+      trap '$CLEAN_UP' EXIT
+      run_steps "$step"
+    ) > >(tee "$RESULTS/$step.log") 2>&1
+    # shellcheck disable=SC2181  # see `run_steps`
+    [ $? -eq 0 ] || result=FAILED failed+=("$step")
+    set -e
+    echo "$result $((SECONDS - began))" >"$RESULTS/$step"
+  done
+  echo "=== results for $(git describe --always --dirty), with logs in $RESULTS"
+  for step; do
+    read -r result took <"$RESULTS/$step"
+    printf '%-18s %-6s %6d s\n' "$step" "$result" "$took"
+  done
+  STEP=${failed[*]} BEGAN=0
+  [ -z "$STEP" ]
 }
 
 make_once() (

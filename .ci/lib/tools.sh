@@ -10,6 +10,22 @@ export HOLDFAST_PYTHON=$TOOLS/venv/bin/python HOLDFAST_CHECKOV=$TOOLS/venv/bin/c
 PATH=$PATH:$TOOLS/conda/bin:$TOOLS/prometheus/usr/bin
 PATH=${KUBE_CACHE:-$HOME/.cache/holdfast-kubernetes}/bin:$PATH
 
+# These two need no root, and also work on Ubuntu.
+make_linters() {
+  command -v actionlint ||
+    micromamba create -q -y -p "$TOOLS/conda" --override-channels -c conda-forge actionlint
+}
+
+make_clients() {
+  if ! command -v promtool; then
+    # Unpacked, not installed: the package would start a service.
+    mkdir -p "$TOOLS/prometheus"
+    (cd "$TOOLS/prometheus" && apt-get download -qq prometheus && dpkg-deb -x prometheus_*.deb .)
+  fi
+  [ -x "$HOLDFAST_PYTHON" ] || python3 -m venv "$TOOLS/venv"
+  "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5'
+}
+
 make_tools() {
   local tool missing=()
   # Debian 12's Go is too old for Kubernetes, and it has no micromamba.
@@ -28,15 +44,7 @@ make_tools() {
     apt-get update -qq || true
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}"
   fi
-  if ! command -v promtool; then
-    # Unpacked, not installed: the package would start a service.
-    mkdir -p "$TOOLS/prometheus"
-    (cd "$TOOLS/prometheus" && apt-get download -qq prometheus && dpkg-deb -x prometheus_*.deb .)
-  fi
-  command -v actionlint ||
-    micromamba create -q -y -p "$TOOLS/conda" --override-channels -c conda-forge actionlint
-  [ -x "$HOLDFAST_PYTHON" ] || python3 -m venv "$TOOLS/venv"
-  "$HOLDFAST_PYTHON" -m pip install -q 'redis>=8.1,<8.2' 'checkov==3.4.5'
+  need linters clients
   # These use apt too, which cannot run twice at once, so they are not left to the background.
   tests/rig/build pause helm helm4
   for tool in redis-{source,6.2.6,7.2.11,7.4.7,8.6.2,8.8.0} redis7 valkey-{source,9.1.0} valkey{8,9} seaweedfs tcl; do

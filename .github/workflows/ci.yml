@@ -30,10 +30,10 @@ jobs:
         with: {persist-credentials: false}
       - run: rustup toolchain install && rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
-      - run: cargo fmt --all --check
-      - run: cargo clippy --locked --workspace --all-targets -- -D warnings
-      - name: Package the shipped crates
-        run: cargo package --locked --package=holdfast{,-api-store,-node,-wire,-store,-cluster,-pki,-directives}
+      - run: mkdir -p target # or the scripts would build outside that cache
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run format clippy
+      - run: .ci/package
 
   test:
     strategy:
@@ -47,7 +47,8 @@ jobs:
         with: {persist-credentials: false}
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
-      - run: cargo test --locked --workspace
+      - run: mkdir -p target # or the scripts would build outside that cache
+      - run: .ci/run tests
 
   docs:
     runs-on: ubuntu-24.04
@@ -93,32 +94,18 @@ jobs:
         with: {persist-credentials: false}
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
+      - run: mkdir -p target # or the scripts would build outside that cache
       - uses: azure/setup-helm@v4
         with: {version: v3.19.0}
-      - name: Install the clients that the tests use
-        run: |
-          sudo apt-get update -qq
-          sudo apt-get install -y -qq redis-tools
-          python3 -m venv "$RUNNER_TEMP/venv"
-          "$RUNNER_TEMP/venv/bin/pip" install -q 'redis>=8.1,<8.2' checkov==3.4.5
-          echo "$RUNNER_TEMP/venv/bin" >>"$GITHUB_PATH"
-      - name: Build the tests, and the embedded API that one of them compares with Kubernetes
-        run: |
-          cargo build --locked -p holdfast --bin holdfast
-          cargo test --locked -p holdfast-e2e --no-run
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq redis-tools
       - uses: actions/download-artifact@v8
         with:
           pattern: ci-image-*
           merge-multiple: true
           path: ${{ runner.temp }}/images
       - uses: ./.github/actions/kind
-      - name: Install the chart
-        run: |
-          for image in "$RUNNER_TEMP"/images/*.tar; do kind load image-archive --name holdfast "$image"; done
-          helm install holdfast charts/holdfast --namespace holdfast-system --create-namespace --wait \
-            --set image.tag=ci --set nodeImage.tag=ci --set clusterWide=true
-      - name: Run the tests that need no tests/rig
-        run: "cargo test --locked -p holdfast-e2e -- --ignored --skip rig:: --test-threads=1 --nocapture"
+      - run: for image in "$RUNNER_TEMP"/images/*.tar; do kind load image-archive --name holdfast "$image"; done
+      - run: .ci/run other-cluster
       - if: failure()
         run: |
           kubectl get redisclusters,pods --all-namespaces --output wide
