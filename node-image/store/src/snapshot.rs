@@ -442,15 +442,20 @@ impl Store {
         }
     }
 
-    /// The bytes that snapshots retain, excluding those shared with live values. While this
+    /// The bytes that side buffers retain, excluding those shared with live values. While this
     /// exceeds the server's limit, commands that would change an unsaved key
     /// ([`Store::is_unsaved`]) should wait.
     pub fn side_buffer_bytes(&self) -> usize {
         let small: usize = self.cuts.running.iter().map(|cut| cut.side.bytes()).sum();
-        small + self.cuts.loans.buffered_bytes() + self.lent_bytes()
+        small + self.cuts.loans.buffered_bytes()
     }
 
-    /// The part of [`Store::side_buffer_bytes`] in flushed tables and in values that readers hold.
+    /// All bytes that only snapshots keep allocated.
+    pub fn retained_bytes(&self) -> usize {
+        self.side_buffer_bytes() + self.lent_bytes()
+    }
+
+    /// The part of [`Store::retained_bytes`] in flushed tables and in values that readers hold.
     pub fn lent_bytes(&self) -> usize {
         self.cuts.loans.emitted_bytes()
     }

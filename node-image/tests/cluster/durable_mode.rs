@@ -213,6 +213,7 @@ fn a_primary_whose_file_was_truncated_yields_to_its_replica() {
 /// Commits one more write, kills both nodes, and puts the primary's earlier files back.
 fn roll_back(primary: &mut Server, replica: &mut Server, before_kill: impl Fn()) {
     let files = ["nodes.conf", "nodes.conf.journal", "appendonlydir/appendonly.aof.1.incr.aof"];
+    eventually("the journal exists", || primary.dir.join(files[1]).exists());
     let files = files.map(|name| primary.dir.join(name)).map(|it| (std::fs::read(&it), it));
     assert_eq!(primary.ask(&format!("SET new {}", "1".repeat(100_000))), "OK");
     before_kill();
@@ -230,7 +231,8 @@ fn a_rolled_back_primary_yields_to_the_copy_with_the_last_write() {
     roll_back(primary, replica, || ());
     replica.restart();
     await_copies(replica, "2");
-    assert_eq!([replica.ask("DBSIZE"), primary.ask("DBSIZE")], ["2"; 2]);
+    assert_eq!(replica.ask("DBSIZE"), "2");
+    eventually("the old primary catches up", || primary.ask("DBSIZE") == "2");
 }
 
 #[test]

@@ -72,7 +72,7 @@ pub(crate) fn stops_transaction(core: &Core) -> bool {
 /// The memory that writes can increase.
 fn size(core: &Core) -> usize {
     let store = &core.store;
-    core.unit.used_bytes() + store.used_bytes() + store.buried_bytes() + store.side_buffer_bytes()
+    core.unit.used_bytes() + store.used_bytes() + store.buried_bytes() + store.retained_bytes()
 }
 
 fn shrink(core: &mut Core) {

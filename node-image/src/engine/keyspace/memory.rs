@@ -233,7 +233,7 @@ impl Usage {
             startup: core.store.empty_bytes() + LOOP_BYTES,
             data: core.store.used_bytes(),
             buried: core.store.buried_bytes(),
-            side: core.store.side_buffer_bytes(),
+            side: core.store.retained_bytes(),
             backlog: core.log.room_bytes(),
             log_surplus: core.log.surplus_bytes(),
             clients,

@@ -30,7 +30,7 @@ pub fn append_info(core: &Core, out: &mut String) {
         status(aof.rewrite_error.is_none()),
         aof.rewrites,
         status(aof.refused.is_none() && aof.failed.is_none() && aof.lost.is_none()),
-        core.store.side_buffer_bytes(),
+        core.store.retained_bytes(),
     );
     if let Some(volume) = core.shared.stats.disk.volume() {
         let _ = write!(

@@ -256,7 +256,7 @@ pub fn on_turn(core: &mut Core, watch: &Stopwatch) {
         return;
     }
     let began = Instant::now();
-    let (side_bytes, snapshots) = (core.store.side_buffer_bytes(), &mut core.persistence.snapshots);
+    let (side_bytes, snapshots) = (core.store.retained_bytes(), &mut core.persistence.snapshots);
     snapshots.side_bytes_peak = snapshots.side_bytes_peak.max(side_bytes);
     let mut share = std::mem::take(&mut snapshots.share);
     let usual = share.slice(began, time_budget::served(core, watch.elapsed()));
@@ -371,7 +371,7 @@ pub fn on_ended(core: &mut Core, run: u64, result: Result<u64, String>, file: Op
 /// because it is the equivalent of what Redis copies while a forked child saves.
 pub fn append_info(core: &Core, out: &mut String) {
     let snapshots = &core.persistence.snapshots;
-    let side_bytes = core.store.side_buffer_bytes();
+    let side_bytes = core.store.retained_bytes();
     let oldest = snapshots.running.iter().min_by_key(|running| running.run);
     let (done, all) = oldest.map_or((0, 0), |running| running.keys);
     let _ = write!(

@@ -62,7 +62,7 @@ impl Drop for Account {
 }
 
 /// Stands for a clone of a large value. Keep it as long as the clone: until it is dropped, what
-/// only the clone retains counts in [`crate::Store::side_buffer_bytes`].
+/// only the clone retains counts in [`crate::Store::retained_bytes`].
 #[derive(Debug)]
 pub struct Loan(Arc<Account>);
 
@@ -198,16 +198,16 @@ mod tests {
             let (mut store, bytes, reader) = store(is_emitted);
             store.set_expiry(0, b"large", Some(i64::MAX), 0);
             set(&mut store, 0..1);
-            assert!((1..bytes / 100).contains(&store.side_buffer_bytes()));
+            assert!((1..bytes / 100).contains(&store.retained_bytes()));
             set(&mut store, 1..FIELDS / 2);
-            let half = store.side_buffer_bytes();
+            let half = store.retained_bytes();
             assert!((bytes / 2..bytes / 10 * 6).contains(&half), "{half} of {bytes}");
             set(&mut store, 0..FIELDS / 2);
-            assert_eq!(store.side_buffer_bytes(), half, "the clone has none of these");
+            assert_eq!(store.retained_bytes(), half, "the clone has none of these");
             assert_eq!(store.lent_bytes(), if is_emitted { half } else { 0 });
             assert!(store.is_lent(0, b"large"));
             drop(reader);
-            assert_eq!(store.side_buffer_bytes(), if is_emitted { 0 } else { half });
+            assert_eq!(store.retained_bytes(), if is_emitted { 0 } else { half });
             assert_eq!(store.is_lent(0, b"large"), !is_emitted);
         }
     }
@@ -230,7 +230,7 @@ mod tests {
                 let (mut store, bytes, _reader) = store(is_emitted);
                 set(&mut store, 0..written);
                 remove(&mut store);
-                assert!(store.side_buffer_bytes() > bytes / 100 * 99);
+                assert!(store.retained_bytes() > bytes / 100 * 99);
             }
         }
     }

@@ -25,14 +25,13 @@ fn allowance(core: &Core) -> usize {
 
 /// The size of the side buffers, and their limit.
 fn side_buffers(core: &Core) -> (usize, usize) {
-    let (lent, allowance) = (core.store.lent_bytes(), allowance(core));
-    let limit = (allowance - lent.min(allowance / 2)).min(SIDE_BYTES_MAX);
-    (core.store.side_buffer_bytes() - lent, limit)
+    let allowance = core.memory.allowance(SIDE_BYTES_MAX);
+    (core.store.side_buffer_bytes(), allowance - core.store.lent_bytes().min(allowance / 2))
 }
 
 /// Whether any writer may have to wait.
 pub(crate) fn holds_writers(core: &Core) -> bool {
-    core.store.side_buffer_bytes() > ALLOWANCE_BYTES_MIN / 2
+    core.store.retained_bytes() > ALLOWANCE_BYTES_MIN / 2
         && (core.store.lent_bytes() > allowance(core) / 2 + lent_to_observers(core)
             || is_crowded(core))
 }
@@ -50,7 +49,7 @@ pub(crate) fn is_crowded(core: &Core) -> bool {
 
 /// The bytes that snapshots would retain beyond their allowance with so many more.
 pub(crate) fn excess(core: &Core, more: usize) -> usize {
-    (core.store.side_buffer_bytes() + more).saturating_sub(allowance(core))
+    (core.store.retained_bytes() + more).saturating_sub(allowance(core))
 }
 
 /// Whether the node would be overdrawn if snapshots retained so many bytes more.
