@@ -74,7 +74,7 @@ run_every_step() {
     set +e
     (
       set -e
-      trap '$CLEAN_UP' EXIT
+      trap 'jobs -p | xargs -r kill 2>/dev/null || :; $CLEAN_UP' EXIT
       run_steps "$step"
     ) > >(tee "$RESULTS/$step.log") 2>&1
     # shellcheck disable=SC2181  # see `run_steps`
