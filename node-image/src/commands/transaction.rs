@@ -117,12 +117,20 @@ fn exec(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {
         let writes = multi.queued.iter().filter(|(command, _)| command.flags.has(Flags::WRITE));
         ctx.core.unit.reserve(writes.map(|(_, args)| encoded_len(args)).sum());
     }
+    let mut is_stopped = false;
     // Each request is freed once it has run, so that later values and effects reuse its memory.
     for (command, args) in multi.queued {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        let needs_memory = ctx.origin == Origin::Client && command.flags.has(Flags::DENYOOM);
+        is_stopped |= needs_memory && large_unit::stops_transaction(ctx.core);
+        // What ran must be a prefix: a later DEL or RENAME may rely on the refused write.
+        if is_stopped {
+            ctx.reply.error(AT_MEMORY_LIMIT);
+            continue;
+        }
         run_queued(ctx, command, &args);
         if command.is_write() {
-            large_unit::after_command(ctx.core);
+            large_unit::after_queued(ctx.core);
         }
     }
     Ok(Outcome::Done)
@@ -142,10 +150,6 @@ fn run_queued(ctx: &mut Ctx<'_>, command: &'static Command, args: &[&[u8]]) {
     if let Err(denied) = acl::check(ctx.core, id, command, args, "multi") {
         ctx.reply.error(acl::refusal_at_exec(denied).as_str());
         return;
-    }
-    let needs_memory = ctx.origin == Origin::Client && command.flags.has(Flags::DENYOOM);
-    if needs_memory && large_unit::stops_transaction(ctx.core) {
-        return ctx.reply.error(AT_MEMORY_LIMIT);
     }
     let call = Call { id, db, command, origin: ctx.origin, in_exec: true, woken: false };
     match dispatch::run(ctx.core, call, args, ctx.reply) {

@@ -195,7 +195,9 @@ impl Writer {
         let is_there = replaced.is_ok();
         if is_there && self.creating.is_none() {
             // It is outdated now, and `repair` would lose the latest votes with it.
-            let _ = std::fs::remove_file(journal::path_of(&self.path));
+            if let Err(error) = durable::remove(&journal::path_of(&self.path)) {
+                tracing::warn!("Failed to remove the outdated journal of nodes.conf: {error}.");
+            }
         }
         self.answer(*ticket, replaced);
         if is_there {

@@ -37,7 +37,7 @@ const PIECES: usize = 256;
 /// A database and a key.
 type Key<'a> = (usize, &'a [u8]);
 
-/// Called after each write of a script or a transaction.
+/// Called after each write of a script.
 pub(crate) fn after_command(core: &mut Core) {
     let allowance = core.memory.allowance(UNIT_BYTES_MAX);
     if core.unit.used_bytes() > allowance.max(2 * core.unit.growth.compacted_bytes) {
@@ -61,6 +61,12 @@ pub(crate) fn after_command(core: &mut Core) {
         core.unit.growth.is_at_limit = !fits(core);
     }
     core.unit.growth.check_at = Some(size(core) + step);
+}
+
+/// Like [`after_command`], for a transaction. Its estimate must not stop a script later in it.
+pub(crate) fn after_queued(core: &mut Core) {
+    after_command(core);
+    core.unit.growth.is_at_limit = stops_transaction(core);
 }
 
 /// Whether a transaction must not take more memory. Only the data decides: its queue bounds its

@@ -40,7 +40,8 @@ fn bytes_max(ctx: &Ctx<'_>) -> usize {
     const BYTES_MIN: usize = 16 << 20;
     let core = &*ctx.core;
     let left = |limit: usize| limit.saturating_sub(core.store.used_bytes()) / 2;
-    let share = core.memory.resident.limit().map_or(usize::MAX, left).max(BYTES_MIN);
+    let limit = core.memory.resident.limit().filter(|_| ctx.origin == Origin::Client);
+    let share = limit.map_or(usize::MAX, left).max(BYTES_MIN);
     share.min(core.config.size(Name::HoldfastLuaMemoryLimit))
 }
 

@@ -138,7 +138,9 @@ fn a_transaction_cannot_multiply_the_data_beyond_the_limit() {
     for line in ["COPY s #", "SETBIT # 0 1"] {
         (0..200).for_each(|n| assert_eq!(client.ask(&line.replace('#', &n.to_string())), "QUEUED"));
     }
+    assert_eq!(client.ask("DEL s"), "QUEUED");
     assert!(client.ask("EXEC").contains("OOM The transaction"));
+    assert_eq!(client.ask("EXISTS s"), "1");
     assert_converges(&nodes[1], &nodes[0]);
     nodes.iter().for_each(|node| assert_within_limit(node, "transaction"));
 }
