@@ -213,6 +213,20 @@ mod tests {
     }
 
     #[test]
+    fn a_rewritten_value_is_emitted_once_as_it_was_and_then_costs_nothing() {
+        let (mut store, _, reader) = store(true);
+        drop(reader);
+        let (cut, mut seen) = (store.begin_cut(SnapshotFilter::All), 0);
+        set(&mut store, 0..FIELDS / 2);
+        store.scan_cut(cut, usize::MAX, &mut |entry| {
+            let Value::Hash(hash) = entry.value else { panic!() };
+            assert!(hash.iter().all(|(_, value)| *value == [b'x'; 200]));
+            seen += 1;
+        });
+        assert_eq!((seen, store.retained_bytes()), (1, 0));
+    }
+
+    #[test]
     fn a_large_value_that_is_removed_costs_all_of_it() {
         let removals: [fn(&mut Store); 4] = [
             |store| _ = store.remove(0, b"large", 0),
