@@ -102,7 +102,7 @@ fn change<R>(
     change: impl FnOnce(&mut Vec<u8>) -> Result<R, Corrupt>,
 ) -> Result<R, CommandError> {
     let mut result = Err(Corrupt);
-    ctx.keys().change_bytes(key, |len| len, |bytes| result = change(bytes))?;
+    ctx.keys().change_bytes(key, 0, |bytes| result = change(bytes))?;
     Ok(result?)
 }
 

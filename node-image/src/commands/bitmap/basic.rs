@@ -23,16 +23,9 @@ pub(super) fn setbit(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     let len_wanted = (at / 8 + 1) as usize;
     let len = ctx.keys().string(key)?.map_or(0, StringValue::len);
     let mut was = false;
-    ctx.keys().change_bytes(
-        key,
-        |_| len_wanted,
-        |bytes| {
-            if bytes.len() < len_wanted {
-                bytes.resize(len_wanted, 0);
-            }
-            was = bits::set(bytes, at, on);
-        },
-    )?;
+    ctx.keys().change_bytes(key, len_wanted, |bytes| {
+        was = bits::set(bytes, at, on);
+    })?;
     if len < len_wanted || was != on {
         ctx.changed_by(EventClass::String, "setbit", key);
     }

@@ -134,27 +134,20 @@ fn change(ctx: &mut Ctx<'_>, key: &[u8], steps: &[Step], len_wanted: usize) -> C
     let len = ctx.keys().string(key)?.map_or(0, StringValue::len);
     let mut answers = Vec::with_capacity(steps.len());
     let mut changed = len < len_wanted;
-    ctx.keys().change_bytes(
-        key,
-        |_| len_wanted,
-        |bytes| {
-            if bytes.len() < len_wanted {
-                bytes.resize(len_wanted, 0);
-            }
-            for Step { kind, at, what } in steps {
-                let (written, gives_old) = match *what {
-                    What::Get => {
-                        answers.push(Some(kind.read(bytes, *at)));
-                        continue;
-                    }
-                    What::Set(value, overflow) => (kind.set(bytes, *at, value, overflow), true),
-                    What::Add(by, overflow) => (kind.add(bytes, *at, by, overflow), false),
-                };
-                changed |= written.is_some_and(|written| written.old != written.new);
-                answers.push(written.map(|w| if gives_old { w.old } else { w.new }));
-            }
-        },
-    )?;
+    ctx.keys().change_bytes(key, len_wanted, |bytes| {
+        for Step { kind, at, what } in steps {
+            let (written, gives_old) = match *what {
+                What::Get => {
+                    answers.push(Some(kind.read(bytes, *at)));
+                    continue;
+                }
+                What::Set(value, overflow) => (kind.set(bytes, *at, value, overflow), true),
+                What::Add(by, overflow) => (kind.add(bytes, *at, by, overflow), false),
+            };
+            changed |= written.is_some_and(|written| written.old != written.new);
+            answers.push(written.map(|w| if gives_old { w.old } else { w.new }));
+        }
+    })?;
     if changed {
         ctx.changed_by(EventClass::String, "setbit", key);
     }

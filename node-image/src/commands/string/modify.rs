@@ -33,11 +33,10 @@ pub(super) fn append(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
         }
     };
     check_len(ctx, len.saturating_add(more.len()))?;
-    let len = ctx.keys().change_bytes(
-        key,
-        |len| len + more.len(),
-        |bytes| bytes.extend_from_slice(more),
-    )?;
+    let len = ctx.keys().change_bytes(key, len + more.len(), |bytes| {
+        bytes.truncate(len);
+        bytes.extend_from_slice(more);
+    })?;
     ctx.changed_by(EventClass::String, "append", key);
     ctx.reply.integer(len as i64);
     DONE
@@ -55,18 +54,11 @@ pub(super) fn setrange(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
     }
     let end = offset.saturating_add(value.len());
     check_len(ctx, end)?;
-    let len = ctx.keys().change_bytes(
-        key,
-        |_| end,
-        |bytes| {
-            if bytes.len() < end {
-                bytes.resize(end, 0);
-            }
-            if let Some(part) = bytes.get_mut(offset..end) {
-                part.copy_from_slice(value);
-            }
-        },
-    )?;
+    let len = ctx.keys().change_bytes(key, end, |bytes| {
+        if let Some(part) = bytes.get_mut(offset..end) {
+            part.copy_from_slice(value);
+        }
+    })?;
     ctx.changed_by(EventClass::String, "setrange", key);
     ctx.reply.integer(len as i64);
     DONE

@@ -375,25 +375,26 @@ impl Keyspace<'_> {
     }
 
     /// Modifies the bytes of a string; a missing key starts empty. Returns the new length.
-    /// `needed` gives the length that the change needs, from the current one.
+    /// A shorter string is first padded with zeros to `needed` bytes.
     pub(crate) fn change_bytes(
         &mut self,
         key: &[u8],
-        needed: impl FnOnce(usize) -> usize,
+        needed: usize,
         change: impl FnOnce(&mut Vec<u8>),
     ) -> Result<usize, CommandError> {
         if let Some(mut value) = self.core.store.get_mut(self.db, key, self.now_ms) {
             let Value::String(string) = &mut *value else { return Err(CommandError::WRONG_TYPE) };
             let bytes = string.bytes_mut();
-            let needed = needed(bytes.len());
             if needed > bytes.capacity().max(1 << 20) {
                 // Spare capacity counts against `maxmemory`, so a large string must not double.
                 bytes.reserve_exact(needed + needed / 8 - bytes.len());
             }
+            bytes.resize(needed.max(bytes.len()), 0);
             change(bytes);
             return Ok(bytes.len());
         }
         let mut bytes = Vec::new();
+        bytes.extend(std::iter::repeat_n(0, needed));
         change(&mut bytes);
         let len = bytes.len();
         self.set(key, StringValue::raw(bytes), None);
