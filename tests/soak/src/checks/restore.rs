@@ -1,0 +1,101 @@
+//! Restores a random second or backup that status offers, and compares it with the history.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use serde_json::{Value, json};
+
+use super::{Check, Verdict, content, eventually, recovery, writes};
+use crate::cluster::{Cluster, items, time_ms};
+use crate::guarantee::Guarantee;
+use crate::random::Random;
+use crate::workload::{Kind, Outcome, Workload};
+use crate::{edits, log, time};
+
+/// What to restore.
+#[derive(Clone)]
+pub(crate) struct Target {
+    recovery: Value,
+    /// It has the writes that were acknowledged before this period, and none sent after it.
+    time_ms: Range<i64>,
+}
+
+/// `None` if there is neither a window nor a backup. The writes were made in `history_ms`.
+pub(crate) fn choose(
+    cluster: &Cluster<'_>,
+    history_ms: Range<i64>,
+    random: &mut Random,
+) -> Verdict<Option<Target>> {
+    let mut targets = Vec::new();
+    if cluster.object()["spec"]["backup"]["continuous"] == true {
+        let status = eventually(|| {
+            let status = cluster.object()["status"]["backup"].take();
+            let is_complete = time_ms(&status["archivedUntil"]) >= Some(history_ms.end);
+            Check::Restore.require(is_complete, || format!("the archive ends early: {status}"))?;
+            Ok(status)
+        })?;
+        log(format!("windows: {}", status["windows"]));
+        for window in items(&status["windows"]) {
+            let (from, to) = (time_ms(&window["from"]).unwrap(), time_ms(&window["to"]).unwrap());
+            let end = to.min(from.max(history_ms.end + 1000));
+            for second in (from..=end).step_by(1000).filter(|it| *it > history_ms.start) {
+                let at = jiff::Timestamp::from_millisecond(second).unwrap().to_string();
+                let recovery = json!({"source": edits::location(), "targetTime": at});
+                targets.push(Target { recovery, time_ms: second..second });
+            }
+        }
+        Check::Restore.require(!targets.is_empty(), || format!("no window: {status}"))?;
+    }
+    let backups = cluster.platform.get("redisbackups", "");
+    let backups: Vec<_> = items(&backups["items"]).iter().filter_map(backup).collect();
+    if targets.is_empty() || backups.len() > 1 && random.percent(40) {
+        targets = backups;
+    }
+    Ok((!targets.is_empty()).then(|| random.pick(&targets)))
+}
+
+fn backup(object: &Value) -> Option<Target> {
+    let (metadata, status) = (&object["metadata"], &object["status"]);
+    let time_ms = time_ms(&metadata["creationTimestamp"])?..time_ms(&status["completedAt"])? + 1000;
+    let recovery = json!({"backup": metadata["name"]});
+    (status["phase"] == "Completed").then_some(Target { recovery, time_ms })
+}
+
+pub(crate) fn check(
+    source: &Cluster<'_>,
+    target: &Target,
+    workloads: &[Workload],
+    random: &mut Random,
+) -> Verdict {
+    let (mode, shards) = random.pick(&[("Standalone", 1), ("Cluster", 1), ("Cluster", 2)]);
+    let spec = json!({
+        "mode": mode, "shards": shards, "replicasPerShard": 0,
+        "auth": {"defaultUser": {"secretRef": {"name": "first"}}},
+        "config": {"maxmemory-policy": "noeviction", "io-threads": 1},
+        "bootstrap": {"recovery": target.recovery},
+    });
+    log(format!("restore {spec}"));
+    let cluster = Cluster::create(source.platform, "restored", &spec);
+    let verdict = recovery::wait(&cluster, &spec, Guarantee::COMPLETE)
+        .and_then(|_| workloads.iter().try_for_each(|it| compare(&cluster, it, &target.time_ms)));
+    verdict.map_err(|violation| Check::Restore.violation(violation.message))
+}
+
+fn compare(cluster: &Cluster<'_>, workload: &Workload, time_ms: &Range<i64>) -> Verdict {
+    let (content, history) = (content::read(cluster, workload)?, workload.history.lock().unwrap());
+    writes::check_log(&history, &content.log)?;
+    let (kind, present) = (workload.kind, content.log.iter().collect::<BTreeSet<_>>());
+    for (id, write) in history.writes.iter().enumerate() {
+        let is_due = write.outcome == Outcome::Acknowledged && write.time_ms.end < time_ms.start;
+        let (is_right, problem) = if present.contains(&id) {
+            (write.time_ms.start <= time_ms.end, "has the later")
+        } else {
+            (!is_due || kind == Kind::PopQueue, "lacks")
+        };
+        Check::Restore.require(is_right, || {
+            let (at, sent) = (time(time_ms.start), time(write.time_ms.start));
+            format!("{kind:?} as of {at} {problem} write {id} of {sent}")
+        })?;
+    }
+    Ok(())
+}

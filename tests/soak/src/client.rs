@@ -1,0 +1,160 @@
+//! A client that finds the port, the password and the node by itself, and repeats no request.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use holdfast_testkit::text;
+use holdfast_wire::resp::request::encode;
+use holdfast_wire::resp::value::{Parser, Value};
+use rustls::{ClientConnection, StreamOwned};
+use socket2::{Domain, Socket, Type};
+
+use crate::cluster::{Cluster, NAME};
+use crate::platform::{PASSWORD_SECRETS, Platform};
+use crate::random::Random;
+
+/// Each port, and whether it has TLS.
+const CLIENT_PORTS: [(u16, bool); 2] = [(6380, true), (6379, false)];
+/// In standalone mode, a replica relays the connections to its other ports.
+const READ_PORTS: [(u16, bool); 2] = [(6382, false), (6383, true)];
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) type Command = Vec<String>;
+
+pub(crate) fn command(line: impl AsRef<str>) -> Command {
+    line.as_ref().split(' ').map(str::to_owned).collect()
+}
+
+trait Transport: Read + Write + Send {}
+impl<T: Read + Write + Send> Transport for T {}
+
+pub(crate) struct Connection {
+    transport: Box<dyn Transport>,
+    parser: Parser,
+    inbox: Vec<u8>,
+}
+
+impl Connection {
+    /// To this very node, with all permissions.
+    pub(crate) fn direct(platform: &Platform, ip: &str) -> Option<Self> {
+        let mut ports = READ_PORTS.into_iter().chain(CLIENT_PORTS);
+        let mut connection = ports.find_map(|it| Self::open(platform, ip, it, &["default"]))?;
+        connection.call(&[command("READONLY")]).ok()?;
+        Some(connection)
+    }
+
+    /// Runs one command, or several as a transaction. Returns the first error, or the last reply.
+    pub(crate) fn call(&mut self, commands: &[Command]) -> io::Result<Value> {
+        if commands.len() == 1 {
+            self.send(commands)?;
+            return self.receive();
+        }
+        if let error @ Value::Error(_) = self.call(&[command("MULTI")])? {
+            return Ok(error);
+        }
+        self.send(&[commands, &[command("EXEC")]].concat())?;
+        let replies = (0..=commands.len()).map(|_| self.receive());
+        let mut replies = replies.collect::<io::Result<Vec<_>>>()?;
+        let error = replies.iter().position(|reply| matches!(reply, Value::Error(_)));
+        Ok(replies.swap_remove(error.unwrap_or(commands.len())))
+    }
+
+    pub(crate) fn text(&mut self, line: &str) -> String {
+        self.call(&[command(line)]).map(|reply| text(&reply)).unwrap_or_default()
+    }
+
+    pub(crate) fn send(&mut self, commands: &[Command]) -> io::Result<()> {
+        self.transport
+            .write_all(&commands.iter().map(|it| encode(it)).collect::<Vec<_>>().concat())?;
+        self.transport.flush()
+    }
+
+    pub(crate) fn receive(&mut self) -> io::Result<Value> {
+        let mut chunk = [0; 16 << 10];
+        loop {
+            if let Some((value, used)) = self.parser.next(&self.inbox).expect("valid RESP") {
+                self.inbox.drain(..used);
+                return Ok(value);
+            }
+            match self.transport.read(&mut chunk)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                count => self.inbox.extend_from_slice(&chunk[..count]),
+            }
+        }
+    }
+
+    fn open(platform: &Platform, ip: &str, port: (u16, bool), users: &[&str]) -> Option<Self> {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.bind(&SocketAddr::new(platform.host.parse().unwrap(), 0).into()).unwrap();
+        socket.set_tcp_nodelay(true).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
+        // Otherwise the kernel could deliver an abandoned request in a later episode.
+        socket.set_linger(Some(Duration::ZERO)).unwrap();
+        let address = SocketAddr::new(ip.parse().ok()?, port.0);
+        socket.connect_timeout(&address.into(), Duration::from_millis(300)).ok()?;
+        let mut transport: Box<dyn Transport> = Box::new(TcpStream::from(socket));
+        if port.1 {
+            let session = ClientConnection::new(platform.tls.clone(), NAME.try_into().unwrap());
+            transport = Box::new(StreamOwned::new(session.unwrap(), transport));
+        }
+        let mut connection = Self { transport, parser: Parser::default(), inbox: Vec::new() };
+        for (user, secret) in users.iter().flat_map(|it| PASSWORD_SECRETS.map(|name| (it, name))) {
+            let reply = connection.call(&[command(format!("AUTH {user} soak-{secret}"))]).ok()?;
+            if text(&reply) == "OK" {
+                return Some(connection);
+            }
+        }
+        None
+    }
+}
+
+pub(crate) enum Failure {
+    NotSent,
+    /// An error reply.
+    Refused(String),
+    /// The request may have been executed.
+    NoReply,
+}
+
+pub(crate) struct Client<'a> {
+    cluster: &'a Cluster<'a>,
+    pub(crate) random: Random,
+    pub(crate) connection: Option<Connection>,
+    /// The host of the last redirect.
+    redirect: Option<String>,
+}
+
+impl<'a> Client<'a> {
+    pub(crate) fn new(cluster: &'a Cluster<'a>, seed: u64) -> Self {
+        Self { cluster, random: Random::new(seed), connection: None, redirect: None }
+    }
+
+    /// After a failure, the next call follows the redirect or tries another node.
+    pub(crate) fn call(&mut self, commands: &[Command]) -> Result<Value, Failure> {
+        let connection = self.connection.take().or_else(|| self.connect());
+        let mut connection = connection.ok_or(Failure::NotSent)?;
+        let reply = connection.call(commands).map_err(|_| Failure::NoReply)?;
+        if let Value::Error(error) = reply {
+            let error = String::from_utf8_lossy(&error).into_owned();
+            let host = error.strip_prefix("MOVED ").and_then(|it| it.split([' ', ':']).nth(1));
+            self.redirect = host.map(str::to_owned);
+            return Err(Failure::Refused(error));
+        }
+        self.connection = Some(connection);
+        Ok(reply)
+    }
+
+    fn connect(&mut self) -> Option<Connection> {
+        let mut pods = self.cluster.pods();
+        pods.retain(|pod| pod.has_data());
+        if let Some(host) = self.redirect.take() {
+            pods.retain(|pod| pod.ip == host || host.split('.').next() == Some(&pod.name));
+        }
+        let ip = &pods.get(self.random.below(pods.len().max(1)))?.ip;
+        let open = |port| Connection::open(self.cluster.platform, ip, port, &["app", "default"]);
+        CLIENT_PORTS.into_iter().find_map(open)
+    }
+}

@@ -1,0 +1,130 @@
+//! Everything that a seed chooses: the manifest, the workloads and the episodes.
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+use crate::edits::{self, Edit, Effect};
+use crate::faults::Fault;
+use crate::random::Random;
+use crate::workload::Kind;
+
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) spec: Value,
+    pub(crate) workloads: Vec<Kind>,
+    pub(crate) episodes: Vec<Episode>,
+}
+
+/// Steps that may overlap. The cluster is Ready before them, and must become Ready afterwards.
+pub(crate) struct Episode {
+    /// Each step follows a pause, in milliseconds.
+    pub(crate) steps: Vec<(u64, Step)>,
+    /// Every spec that is in force at some time, in order.
+    pub(crate) specs: Vec<Value>,
+}
+
+pub(crate) enum Step {
+    Edit(Edit),
+    Fault(Fault),
+    Backup,
+}
+
+impl Plan {
+    pub(crate) fn new(seed: u64, episodes: usize, on_rig: bool) -> Self {
+        let random = &mut Random::new(seed);
+        let spec = edits::first_spec(random);
+        let workloads =
+            Kind::ALL.into_iter().filter(|kind| *kind == Kind::Append || random.percent(65));
+        let mut plan = Self { seed, spec, workloads: workloads.collect(), episodes: Vec::new() };
+        while plan.episodes.len() < episodes {
+            let spec = plan.episodes.last().map_or(&plan.spec, Episode::last_spec);
+            plan.episodes.extend(Episode::new(random, spec, on_rig));
+        }
+        plan
+    }
+}
+
+impl Episode {
+    pub(crate) fn last_spec(&self) -> &Value {
+        self.specs.last().unwrap()
+    }
+
+    pub(crate) fn edits(&self) -> impl Iterator<Item = &Edit> {
+        self.steps.iter().filter_map(|it| if let Step::Edit(it) = &it.1 { Some(it) } else { None })
+    }
+
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &Fault> {
+        self.steps.iter().filter_map(|it| if let Step::Fault(it) = &it.1 { Some(it) } else { None })
+    }
+
+    pub(crate) fn fewest_replicas(&self) -> usize {
+        self.specs.iter().map(edits::replicas).min().unwrap()
+    }
+
+    /// `None` if the manual says that the operator would block these edits.
+    fn new(random: &mut Random, spec: &Value, on_rig: bool) -> Option<Self> {
+        let mut episode = Self { steps: Vec::new(), specs: vec![spec.clone()] };
+        for _ in 0..random.pick(&[1, 2, 2, 3, 3, 4]) {
+            let spec = episode.last_spec();
+            let step = if spec["backup"].is_object() && random.percent(10) {
+                Step::Backup
+            } else if random.percent(50) {
+                Step::Fault(Fault::new(random, spec, on_rig))
+            } else {
+                let edit = Edit::new(random, spec);
+                episode.specs.push(edits::patched(spec, &edit.patch));
+                Step::Edit(edit)
+            };
+            episode.steps.push((random.pick(&[0, 100, 400, 1000, 2000, 4000]), step));
+        }
+        let undone = episode.edits().filter_map(|edit| edit.undo.as_ref());
+        let last = undone.fold(episode.last_spec().clone(), |spec, it| edits::patched(&spec, it));
+        episode.specs.push(last);
+        let needs_replica = episode.edits().any(|edit| edit.effect == Effect::ReplacesPods);
+        (episode.fewest_replicas() > 0 || !needs_replica).then_some(episode)
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Edit(edit) => write!(out, "edit {}", edit.patch),
+            Self::Fault(fault) => write!(out, "{fault:?}"),
+            Self::Backup => write!(out, "take a backup"),
+        }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "seed {}: {} {:?}", self.seed, json!({"spec": self.spec}), self.workloads)?;
+        for (number, episode) in self.episodes.iter().enumerate() {
+            for (pause_ms, step) in &episode.steps {
+                write!(out, "\n  episode {number}, after {pause_ms} ms: {step}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn more_episodes_continue_the_same_plan() {
+        let text = |episodes| Plan::new(7, episodes, false).to_string();
+        assert!(text(9).starts_with(&text(4)));
+    }
+
+    #[test]
+    fn two_hundred_seeds_make_every_edit() {
+        let episodes: Vec<_> = (1..=200).flat_map(|it| Plan::new(it, 4, false).episodes).collect();
+        let made: BTreeSet<_> =
+            episodes.iter().flat_map(Episode::edits).map(|it| it.name).collect();
+        assert_eq!(made, edits::TABLE.iter().map(|row| row.0).collect());
+    }
+}

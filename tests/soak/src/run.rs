@@ -1,0 +1,238 @@
+//! One seed: creates the cluster, and alternates episodes under load with checks at rest.
+
+use std::ops::Range;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use holdfast_testkit::poll;
+use serde_json::{Value, json};
+
+use crate::checks::recovery::{self, Action};
+use crate::checks::{Check, Verdict, content, eventually, resources, restore, status, writes};
+use crate::client::Client;
+use crate::cluster::{Cluster, NAME, Pod, condition, manifest};
+use crate::guarantee::{Guarantee, Loss};
+use crate::plan::{Episode, Plan, Step};
+use crate::platform::Platform;
+use crate::random::Random;
+use crate::workload::{Kind, LARGE_FIELDS, Outcome, Workload, load_function};
+use crate::{Args, Counts, log, now_ms};
+
+/// The last line of the output has the counts, or the violation.
+pub(crate) fn seed(args: &Args, seed: u64) -> ExitCode {
+    // A panic would otherwise wait for the clients' threads.
+    std::panic::set_hook(Box::new(|panic| {
+        println!("{}", panic.to_string().replace('\n', " "));
+        std::process::exit(2);
+    }));
+    let plan = Plan::new(seed, args.episodes, args.rig);
+    println!("{plan}");
+    let platform = Platform::start((!args.rig).then_some(&args.holdfast), args.directory(seed));
+    let cluster = Cluster::create(&platform, NAME, &plan.spec);
+    let workloads: Vec<_> = plan.workloads.iter().map(|it| Workload::new(*it, seed)).collect();
+    let mut run = Run { cluster: &cluster, workloads: &workloads, counts: Counts::new() };
+    if let Err(violation) = run.all(&plan) {
+        platform.save_evidence();
+        println!("{:?}: {}", violation.check, violation.message);
+        return ExitCode::FAILURE;
+    }
+    let counts = json!(run.counts);
+    if args.rig {
+        platform.world.end();
+    }
+    println!("{counts}");
+    ExitCode::SUCCESS
+}
+
+struct Run<'a> {
+    cluster: &'a Cluster<'a>,
+    workloads: &'a [Workload],
+    counts: Counts,
+}
+
+impl Run<'_> {
+    fn count(&mut self, name: impl Into<String>, more: usize) {
+        *self.counts.entry(name.into()).or_default() += more;
+    }
+
+    fn all(&mut self, plan: &Plan) -> Verdict {
+        recovery::wait(self.cluster, &plan.spec, Guarantee::COMPLETE)?;
+        self.fill()?;
+        self.check_at_rest(&plan.spec)?;
+        let began_ms = now_ms();
+        for (number, episode) in plan.episodes.iter().enumerate() {
+            log(format!("episode {number}: {:?}", Guarantee::of(episode)));
+            self.episode(episode)?;
+            self.check_at_rest(episode.last_spec())?;
+        }
+        let (history_ms, random) = (began_ms..now_ms(), &mut Random::new(plan.seed));
+        eventually(|| resources::check_quiet(self.cluster))?;
+        if let Some(target) = restore::choose(self.cluster, history_ms, random)? {
+            restore::check(self.cluster, &target, self.workloads, random)?;
+            self.count("restores", 1);
+        }
+        for workload in self.workloads {
+            let history = workload.history.lock().unwrap();
+            let kept = history.writes.iter().filter(|it| it.outcome == Outcome::Acknowledged);
+            self.count("writes acknowledged and kept", kept.count());
+        }
+        Ok(())
+    }
+
+    /// Creates what the workloads need, at first and after a loss.
+    fn fill(&self) -> Verdict {
+        let (cluster, client) = (self.cluster, &mut Client::new(self.cluster, 0));
+        content::write_constants(client)?;
+        for workload in self.workloads {
+            // The first command takes the transaction to the workload's shard.
+            let route = workload.command("EXISTS @log");
+            let create = match workload.kind {
+                Kind::Function => load_function(),
+                Kind::StreamGroup => workload.command("XGROUP CREATE @log workers 0 MKSTREAM"),
+                Kind::LargeHash => {
+                    (0..LARGE_FIELDS).for_each(|_| _ = workload.write(client));
+                    continue;
+                }
+                _ => continue,
+            };
+            content::call(client, &[route, create])?;
+        }
+        // The operator detects only the loss of keys that it has seen.
+        cluster.outdate_status();
+        eventually(|| {
+            let is_seen = condition(&cluster.object(), "Ready").is_object();
+            Check::Recovery.require(is_seen, || "the operator does not react".to_owned())
+        })
+    }
+
+    fn episode(&mut self, episode: &Episode) -> Verdict {
+        let (cluster, mut rules) = (self.cluster, Guarantee::of(episode));
+        let (began_ms, is_over, losses) = (now_ms(), AtomicBool::new(false), losses(cluster));
+        let (step_ms, actions) = scope(|scope| {
+            self.workloads.iter().for_each(|it| it.start(scope, cluster, &is_over));
+            let monitor = scope.spawn(|| monitor(cluster, &is_over));
+            sleep(Duration::from_secs(1));
+            let step_ms = self.steps(episode);
+            let actions = recovery::wait(cluster, episode.last_spec(), rules);
+            is_over.store(true, Relaxed);
+            monitor.join().unwrap().and(actions).map(|actions| (step_ms, actions))
+        })?;
+        self.count("actions of the user", actions.len());
+        if actions.iter().any(|action| !matches!(action, Action::ReplaceVolume(_))) {
+            (rules.loss, rules.is_linearizable) = (Loss::Anything, false);
+        }
+        self.count(format!("episodes that may lose: {:?}", rules.loss), 1);
+        resources::check_evictions(cluster)?;
+        self.check_writes(rules, &rules.losable_ms(began_ms, step_ms))?;
+        self.check_reported_loss(rules, losses)?;
+        if rules.loss == Loss::Anything { self.fill() } else { Ok(()) }
+    }
+
+    /// Returns when every fault has ended, with the time of the last step.
+    fn steps(&mut self, episode: &Episode) -> Range<i64> {
+        let (cluster, mut step_ms) = (self.cluster, 0..0);
+        scope(|scope| {
+            for (pause_ms, step) in &episode.steps {
+                sleep(Duration::from_millis(*pause_ms));
+                log(step);
+                let began_ms = now_ms();
+                match step {
+                    Step::Edit(edit) => {
+                        cluster.patch(&edit.patch);
+                        self.count("edits", 1);
+                    }
+                    Step::Backup => {
+                        let (name, spec) = (format!("b{began_ms}"), json!({"cluster": NAME}));
+                        let backup = manifest("RedisBackup", &name, &spec);
+                        cluster.platform.create("redisbackups", &backup);
+                    }
+                    Step::Fault(fault) => {
+                        let undo = fault.inject(cluster);
+                        self.count(if undo.is_some() { "faults" } else { "faults skipped" }, 1);
+                        for undo in undo.into_iter().flatten() {
+                            scope.spawn(|| {
+                                sleep(fault.duration);
+                                undo();
+                                log(format!("{:?} has ended", fault.kind));
+                            });
+                        }
+                    }
+                }
+                step_ms = began_ms..now_ms();
+            }
+        });
+        if episode.edits().any(|edit| edit.name == "hibernate") {
+            // A pause, a fence or a loss holds it up. Waking early must work as well.
+            let stopped = poll(Duration::from_secs(25), || {
+                sleep(Duration::from_millis(500));
+                (condition(&cluster.object(), "Hibernated")["status"] == "True").then_some(1)
+            });
+            self.count("hibernations", stopped.unwrap_or(0));
+        }
+        sleep(Duration::from_secs(1));
+        for undo in episode.edits().filter_map(|edit| edit.undo.as_ref()) {
+            log(format!("edit {undo}"));
+            cluster.patch(undo);
+        }
+        cluster.outdate_status();
+        step_ms
+    }
+
+    fn check_writes(&mut self, rules: Guarantee, losable_ms: &Range<i64>) -> Verdict {
+        for workload in self.workloads {
+            let (kind, content) = (workload.kind, content::read(self.cluster, workload)?);
+            let history = &mut *workload.history.lock().unwrap();
+            let lost = writes::check(kind, history, &content, losable_ms, rules.is_linearizable)
+                .map_err(|it| it.check.violation(format!("{kind:?}: {}", it.message)))?;
+            self.count("writes lost where allowed", lost);
+            for error in history.unexpected_errors.drain(..) {
+                let check = if error.starts_with("OOM") { Check::Memory } else { Check::Writes };
+                // The group and the function are lost with their shard.
+                let needs_filling = matches!(kind, Kind::StreamGroup | Kind::Function);
+                let is_excused = rules.loss == Loss::Anything && needs_filling;
+                check.require(is_excused, || format!("{kind:?} got {error}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_reported_loss(&mut self, rules: Guarantee, before: u64) -> Verdict {
+        let missing = content::missing_constants(self.cluster)?;
+        if missing == 0 {
+            let is_right = rules.loss != Loss::Nothing || losses(self.cluster) == before;
+            return Check::Status.require(is_right, || "DataLost, but nothing is lost".to_owned());
+        }
+        let lost = || format!("{missing} old keys are lost");
+        Check::Writes.require(rules.loss == Loss::Anything, lost)?;
+        self.count("losses of a shard, reported", 1);
+        eventually(|| Check::Status.require(losses(self.cluster) > before, || lost() + " silently"))
+    }
+
+    fn check_at_rest(&self, spec: &Value) -> Verdict {
+        let client = &mut Client::new(self.cluster, 0);
+        for workload in self.workloads {
+            let refused = || format!("Ready, but {:?} cannot write", workload.kind);
+            let mut writes = || workload.write(client) == Outcome::Acknowledged;
+            eventually(|| Check::Status.require(writes(), refused))?;
+        }
+        eventually(|| status::copies_agree(self.cluster, spec, self.workloads))?;
+        eventually(|| resources::check_bounds(self.cluster))
+    }
+}
+
+fn losses(cluster: &Cluster<'_>) -> u64 {
+    cluster.object()["status"]["dataLosses"]["total"].as_u64().unwrap_or(0)
+}
+
+/// Keeps the clients' list of pods current, and returns the first violation by a process.
+fn monitor(cluster: &Cluster<'_>, is_over: &AtomicBool) -> Verdict {
+    let mut verdict = Ok(());
+    while !is_over.load(Relaxed) {
+        let pods: Vec<Pod> = cluster.refresh();
+        verdict = verdict.and(pods.iter().try_for_each(resources::check_process));
+        sleep(Duration::from_millis(700));
+    }
+    verdict
+}
