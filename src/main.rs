@@ -1,5 +1,6 @@
 //! The command line of `holdfast`: `run`, `check`, `local`, `node` and `crd`.
 
+use std::error::Error;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -110,14 +111,34 @@ struct RunArgs {
     log_level: String,
 }
 
+/// Flags that are invalid, alone or together.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum FlagError {
+    #[error("--renew-deadline-seconds must be below --lease-duration-seconds")]
+    RenewDeadline,
+    #[error("--retry-period-seconds must be below --renew-deadline-seconds")]
+    RetryPeriod,
+    #[error("--node-image {0:?} is not of the form REPOSITORY:TAG")]
+    NodeImage(String),
+}
+
+/// Why a command cannot begin its work.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("failed to render the CRD: {0}")]
+    Crd(serde_norway::Error),
+    #[error("failed to start the runtime: {0}")]
+    Runtime(std::io::Error),
+    #[error("failed to load the Kubernetes client configuration: {0}")]
+    Client(Box<kube::Error>),
+}
+
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Run(args) => block_on(run(*args)),
         Command::Check(args) => block_on(check(*args)),
         #[cfg(feature = "local")]
-        Command::Local(args) => {
-            block_on(async { holdfast::local::run(args).await.map_err(|e| e.to_string()) })
-        }
+        Command::Local(args) => block_on(async { Ok(holdfast::local::run(args).await?) }),
         #[cfg(feature = "local")]
         Command::Node { args } => {
             holdfast::local::die_with_parent();
@@ -130,43 +151,42 @@ fn main() -> ExitCode {
         }
         Command::Crd { backups } => print_crd(backups),
     };
-    exit_code("holdfast", done)
+    exit_code("holdfast", done.map_err(|e| e.to_string()))
 }
 
-fn print_crd(backups: bool) -> Result<(), String> {
+fn print_crd(backups: bool) -> Result<(), Box<dyn Error>> {
     let text = if backups { holdfast::api::backup_crd_yaml() } else { holdfast::api::crd_yaml() };
-    let text = text.map_err(|e| format!("failed to render the CRD: {e}"))?;
+    let text = text.map_err(StartError::Crd)?;
     print!("{text}");
     Ok(())
 }
 
-fn block_on(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+fn block_on(work: impl Future<Output = Result<(), Box<dyn Error>>>) -> Result<(), Box<dyn Error>> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(|e| format!("failed to start the runtime: {e}"))?
+        .map_err(StartError::Runtime)?
         .block_on(work)
 }
 
-async fn connect(args: RunArgs) -> Result<(kube::Client, Options), String> {
+async fn connect(args: RunArgs) -> Result<(kube::Client, Options), Box<dyn Error>> {
     logging::start(args.log_format, &args.log_level)?;
     let config = kube::Config::infer().await.map_err(kube::Error::InferConfig);
-    let client = config
-        .and_then(controller::client)
-        .map_err(|e| format!("failed to load the Kubernetes client configuration: {e}"))?;
+    let client =
+        config.and_then(controller::client).map_err(|e| StartError::Client(Box::new(e)))?;
     let options = options(args, client.default_namespace())?;
     Ok((client, options))
 }
 
-async fn check(args: RunArgs) -> Result<(), String> {
+async fn check(args: RunArgs) -> Result<(), Box<dyn Error>> {
     let (client, options) = connect(args).await?;
-    let leader = controller::check(&client, &options).await.map_err(|e| e.to_string())?;
+    let leader = controller::check(&client, &options).await?;
     println!("RedisClusters are readable, and {leader} is the leader.");
     Ok(())
 }
 
-async fn run(args: RunArgs) -> Result<(), String> {
+async fn run(args: RunArgs) -> Result<(), Box<dyn Error>> {
     let certificates = certificate_policy(&args);
     let (client, options) = connect(args).await?;
     let (stop, stopped) = tokio::sync::watch::channel(false);
@@ -179,9 +199,7 @@ async fn run(args: RunArgs) -> Result<(), String> {
         }
         stop.send_replace(true);
     });
-    controller::run_with_policy(client, options, certificates, stopped)
-        .await
-        .map_err(|e| e.to_string())
+    Ok(controller::run_with_policy(client, options, certificates, stopped).await?)
 }
 
 async fn wait_for_signal() -> std::io::Result<&'static str> {
@@ -199,13 +217,13 @@ fn certificate_policy(args: &RunArgs) -> CertificatePolicy {
     CertificatePolicy { cluster_issuers, names }
 }
 
-fn options(args: RunArgs, default_namespace: &str) -> Result<Options, String> {
+fn options(args: RunArgs, default_namespace: &str) -> Result<Options, FlagError> {
     let (node_repository, node_tag) = split_image(&args.node_image)?;
     if args.renew_deadline_seconds >= args.lease_duration_seconds {
-        return Err("--renew-deadline-seconds must be below --lease-duration-seconds".to_owned());
+        return Err(FlagError::RenewDeadline);
     }
     if args.retry_period_seconds >= args.renew_deadline_seconds {
-        return Err("--retry-period-seconds must be below --renew-deadline-seconds".to_owned());
+        return Err(FlagError::RetryPeriod);
     }
     let namespaces = if args.all_namespaces {
         Namespaces::All
@@ -236,12 +254,12 @@ fn options(args: RunArgs, default_namespace: &str) -> Result<Options, String> {
 }
 
 /// Splits `registry:5000/holdfast/node:1.0` at the colon of the tag, not at that of a port.
-fn split_image(image: &str) -> Result<(String, String), String> {
+fn split_image(image: &str) -> Result<(String, String), FlagError> {
     match image.rsplit_once(':') {
         Some((repository, tag)) if !repository.is_empty() && !tag.contains('/') => {
             Ok((repository.to_owned(), tag.to_owned()))
         }
-        _ => Err(format!("--node-image {image:?} is not of the form REPOSITORY:TAG")),
+        _ => Err(FlagError::NodeImage(image.to_owned())),
     }
 }
 
@@ -283,7 +301,7 @@ mod tests {
             let args = ["holdfast", "run", "--renew-deadline-seconds", deadline];
             match Cli::parse_from(args).command {
                 Command::Run(args) => options(*args, "ops").map(|o| o.lease.namespace),
-                _ => Err("the wrong command".to_owned()),
+                _ => unreachable!("the wrong command"),
             }
         };
         assert_eq!(of("14"), Ok("ops".to_owned()));

@@ -15,7 +15,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 
-use self::certificate::Bundle;
+use self::certificate::{Bundle, BundleError};
 use super::kube::{SECRET_DEADLINE, secret_fact, within};
 use super::{ClusterHistory, ObserveError};
 use crate::api::{RedisCluster, RedisClusterSpec, SecretKey};
@@ -34,7 +34,7 @@ const AGE_MAX_BEFORE_NEW_PODS: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct SecretFacts {
     digests: BTreeMap<String, PasswordDigest>,
-    certificate: Result<Bundle, String>,
+    certificate: Result<Bundle, BundleError>,
 }
 
 impl SecretFacts {

@@ -10,11 +10,61 @@ use redis::{Cmd, Value};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::runtime::link::exchange;
+
+/// Why the connection options cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OptionError {
+    #[error("--user requires a password in REDISCLI_AUTH")]
+    NoPassword,
+    #[error("--key: {0}")]
+    Key(pem::Error),
+    #[error("--cert with --key: {0}")]
+    KeyPair(tokio_rustls::rustls::Error),
+    #[error("failed to read {0} {1}: {2}")]
+    Unreadable(&'static str, PathBuf, pem::Error),
+}
+
+/// Why a node gave no usable reply.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum QueryError {
+    #[error("the pod does not exist")]
+    NoPod,
+    #[error("the pod has no IP address")]
+    NoAddress,
+    #[error("failed to start kubectl port-forward: {0}")]
+    ForwardStart(std::io::Error),
+    #[error("kubectl port-forward has no output")]
+    ForwardSilent,
+    #[error("kubectl port-forward failed: {0}")]
+    ForwardFailed(String),
+    #[error("kubectl port-forward printed {0:?}")]
+    ForwardOutput(String),
+    #[error("kubectl port-forward timed out")]
+    ForwardTimeout,
+    #[error("timed out")]
+    Timeout,
+    #[error("no answer within {0} s")]
+    NodeTimeout(u64),
+    #[error("the limit of {0} s for all nodes was reached")]
+    TotalTimeout(u64),
+    #[error("unreadable HOLDFAST STATE: {0}")]
+    UnreadableState(serde_json::Error),
+    #[error("unexpected reply to {0}: {1:?}")]
+    UnexpectedReply(String, Value),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Name(#[from] tokio_rustls::rustls::pki_types::InvalidDnsNameError),
+    #[error(transparent)]
+    Redis(#[from] redis::RedisError),
+    #[error(transparent)]
+    Api(#[from] super::PluginError),
+}
 
 /// How to connect and authenticate.
 #[derive(Args)]
@@ -62,9 +112,9 @@ impl Connector {
         options: &ConnectOptions,
         address: &str,
         password: Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, OptionError> {
         if options.user.is_some() && password.is_none() {
-            return Err("--user requires a password in REDISCLI_AUTH".to_owned());
+            return Err(OptionError::NoPassword);
         }
         let tls = options.tls.then(|| tls_connector(options)).transpose()?;
         let tls = tls.map(|connector| (connector, host_of(address).to_owned()));
@@ -72,18 +122,16 @@ impl Connector {
     }
 
     /// Connects to `HOST:PORT` and logs in.
-    pub(super) async fn open(&self, address: &str) -> Result<Connection, String> {
-        let stream = TcpStream::connect(address).await.map_err(|e| e.to_string())?;
+    pub(super) async fn open(&self, address: &str) -> Result<Connection, QueryError> {
+        let stream = TcpStream::connect(address).await?;
         let mut connection = match &self.tls {
             None => Connection(Box::new(stream)),
             Some((connector, first)) => {
                 let host = host_of(address);
                 let is_address = |host: &str| host.parse::<IpAddr>().is_ok();
                 let name = if is_address(host) && !is_address(first) { first } else { host };
-                let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string())?;
-                Connection(Box::new(
-                    connector.connect(name, stream).await.map_err(|e| e.to_string())?,
-                ))
+                let name = ServerName::try_from(name.to_owned())?;
+                Connection(Box::new(connector.connect(name, stream).await?))
             }
         };
         if !self.login.is_empty() {
@@ -95,9 +143,9 @@ impl Connector {
 
 impl Connection {
     /// Sends one command and returns its reply. An error reply becomes `Err`.
-    pub(super) async fn ask(&mut self, cmd: &Cmd) -> Result<Value, String> {
+    pub(super) async fn ask(&mut self, cmd: &Cmd) -> Result<Value, QueryError> {
         let reply = exchange(&mut self.0, &cmd.get_packed_command()).await;
-        reply.and_then(Value::extract_error).map_err(|e| e.to_string())
+        Ok(reply?.extract_error()?)
     }
 }
 
@@ -105,7 +153,7 @@ fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-fn tls_connector(options: &ConnectOptions) -> Result<TlsConnector, String> {
+fn tls_connector(options: &ConnectOptions) -> Result<TlsConnector, OptionError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match &options.cacert {
         Some(path) => certificates("--cacert", path)?,
@@ -114,17 +162,20 @@ fn tls_connector(options: &ConnectOptions) -> Result<TlsConnector, String> {
     let builder = ClientConfig::builder().with_root_certificates(roots);
     let config = match (&options.cert, &options.key) {
         (Some(cert), Some(key)) => {
-            let key = PrivateKeyDer::from_pem_file(key).map_err(|e| format!("--key: {e}"))?;
+            let key = PrivateKeyDer::from_pem_file(key).map_err(OptionError::Key)?;
             let config = builder.with_client_auth_cert(certificates("--cert", cert)?, key);
-            config.map_err(|e| format!("--cert with --key: {e}"))?
+            config.map_err(OptionError::KeyPair)?
         }
         _ => builder.with_no_client_auth(),
     };
     Ok(Arc::new(config).into())
 }
 
-fn certificates(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(
+    option: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, OptionError> {
     CertificateDer::pem_file_iter(path)
         .and_then(Iterator::collect)
-        .map_err(|e| format!("failed to read {option} {}: {e}", path.display()))
+        .map_err(|e| OptionError::Unreadable(option, path.to_owned(), e))
 }

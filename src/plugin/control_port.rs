@@ -11,7 +11,7 @@ use kube::ResourceExt;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use super::connection::Connector;
+use super::connection::{Connector, QueryError};
 use super::{PluginError, Session};
 use crate::api::SecretPurpose;
 use crate::resources::CONTROL_PORT;
@@ -35,9 +35,9 @@ pub(super) struct Route {
 ///
 /// The pod's own address is used only on loopback. Any other address may belong to a different
 /// host on the user's network, which must not receive the password.
-pub(super) async fn route_to(session: &Session, pod: &Pod) -> Result<Route, String> {
+pub(super) async fn route_to(session: &Session, pod: &Pod) -> Result<Route, QueryError> {
     let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
-    let ip = ip.ok_or("the pod has no IP address")?;
+    let ip = ip.ok_or(QueryError::NoAddress)?;
     if ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         return Ok(Route { address: format!("{ip}:{CONTROL_PORT}"), _forward: None });
     }
@@ -52,8 +52,8 @@ pub(super) async fn route_to(session: &Session, pod: &Pod) -> Result<Route, Stri
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|e| format!("failed to start kubectl port-forward: {e}"))?;
-    let stdout = kubectl.stdout.take().ok_or("kubectl port-forward has no output")?;
+        .map_err(QueryError::ForwardStart)?;
+    let stdout = kubectl.stdout.take().ok_or(QueryError::ForwardSilent)?;
     let mut lines = BufReader::new(stdout).lines();
     let Ok(Some(first)) = lines.next_line().await else {
         let mut errors = String::new();
@@ -62,10 +62,10 @@ pub(super) async fn route_to(session: &Session, pod: &Pod) -> Result<Route, Stri
             let _ = stderr.read_to_string(&mut errors).await;
         }
         let reason = errors.lines().last().unwrap_or("it gave no reason");
-        return Err(format!("kubectl port-forward failed: {reason}"));
+        return Err(QueryError::ForwardFailed(reason.to_owned()));
     };
     // `Forwarding from 127.0.0.1:40123 -> 16380`
     let address = first.strip_prefix("Forwarding from ").and_then(|rest| rest.split(' ').next());
-    let address = address.ok_or_else(|| format!("kubectl port-forward printed {first:?}"))?;
+    let address = address.ok_or_else(|| QueryError::ForwardOutput(first.clone()))?;
     Ok(Route { address: address.to_owned(), _forward: Some((kubectl, lines)) })
 }

@@ -18,7 +18,7 @@ use redis::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::connection::Connector;
+use super::connection::{Connector, QueryError};
 use super::{Session, control_port};
 use crate::api::{FIELD_MANAGER, RedisCluster, ShardStatus};
 
@@ -71,7 +71,9 @@ pub(super) async fn refresh(
         } else {
             let namespace = cluster.namespace().unwrap_or_default();
             let session = Session { namespace, ..session.clone() };
-            query_all(&session, &cluster.name_any(), &names, &limits).await
+            query_all(&session, &cluster.name_any(), &names, &limits)
+                .await
+                .map_err(|e| e.to_string())
         };
         let failed =
             |why: String| names.iter().map(|pod| (pod.clone(), Err(why.clone()))).collect();
@@ -99,33 +101,37 @@ async fn query_all(
     cluster: &str,
     names: &[String],
     limits: &Limits,
-) -> Result<States, String> {
-    let late = || format!("the limit of {} s for all nodes was reached", TOTAL_TIMEOUT.as_secs());
+) -> Result<States, QueryError> {
+    let late = || QueryError::TotalTimeout(TOTAL_TIMEOUT.as_secs());
     let access = async {
         tokio::try_join!(control_port::connector(session, cluster), session.pods(cluster))
     };
     let access = timeout_at(limits.deadline, access).await.map_err(|_| late())?;
-    let (connector, pods) = access.map_err(|e| e.to_string())?;
+    let (connector, pods) = access?;
     let query_one = async |name: &String| {
         let pod = pods.iter().find(|pod| pod.name_any() == *name);
-        let pod = pod.ok_or("the pod does not exist")?;
+        let pod = pod.ok_or(QueryError::NoPod)?;
         let _permit = limits.permits.acquire().await;
         let state = timeout(NODE_TIMEOUT, query(session, &connector, pod)).await;
-        state.map_err(|_| format!("no answer within {} s", NODE_TIMEOUT.as_secs()))?
+        state.map_err(|_| QueryError::NodeTimeout(NODE_TIMEOUT.as_secs()))?
     };
     let states = join_all(names.iter().map(|name| timeout_at(limits.deadline, query_one(name))));
     let states = states.await.into_iter().map(|state| state.map_err(|_| late())?);
-    Ok(names.iter().cloned().zip(states).collect())
+    Ok(names.iter().cloned().zip(states.map(|state| state.map_err(|e| e.to_string()))).collect())
 }
 
-async fn query(session: &Session, connector: &Connector, pod: &Pod) -> Result<NodeState, String> {
+async fn query(
+    session: &Session,
+    connector: &Connector,
+    pod: &Pod,
+) -> Result<NodeState, QueryError> {
     let route = control_port::route_to(session, pod).await?;
     let mut connection = connector.open(&route.address).await?;
     match connection.ask(redis::cmd("HOLDFAST").arg("STATE")).await? {
         Value::BulkString(json) => {
-            serde_json::from_slice(&json).map_err(|e| format!("unreadable HOLDFAST STATE: {e}"))
+            serde_json::from_slice(&json).map_err(QueryError::UnreadableState)
         }
-        other => Err(format!("unexpected reply to HOLDFAST STATE: {other:?}")),
+        other => Err(QueryError::UnexpectedReply("HOLDFAST STATE".to_owned(), other)),
     }
 }
 

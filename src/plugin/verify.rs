@@ -12,7 +12,7 @@ use redis::Value;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::connection::{self, Connection, Connector};
+use super::connection::{self, Connection, Connector, QueryError};
 use super::table::{Tone, cell, plain, table};
 use super::{PluginError, Session, control_port};
 use crate::api::{LABEL_SHARD, RedisCluster};
@@ -93,13 +93,13 @@ fn parse(text: &str) -> (BTreeMap<String, NodeEntry>, BTreeSet<String>) {
     (nodes, places)
 }
 
-async fn ask(connection: &mut Connection, words: &[&str]) -> Result<String, String> {
+async fn ask(connection: &mut Connection, words: &[&str]) -> Result<String, QueryError> {
     let mut cmd = redis::cmd(words.first().copied().unwrap_or_default());
     cmd.arg(words.get(1..).unwrap_or_default());
     match connection.ask(&cmd).await? {
         Value::BulkString(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
         Value::VerbatimString { text, .. } => Ok(text),
-        other => Err(format!("unexpected reply to {words:?}: {other:?}")),
+        other => Err(QueryError::UnexpectedReply(format!("{words:?}"), other)),
     }
 }
 
@@ -108,7 +108,7 @@ async fn query_view(
     name: &str,
     address: &str,
     connector: &Connector,
-) -> Result<(View, BTreeSet<String>), String> {
+) -> Result<(View, BTreeSet<String>), QueryError> {
     let asked = async {
         let mut connection = connector.open(address).await?;
         let nodes = ask(&mut connection, &["CLUSTER", "NODES"]).await?;
@@ -117,7 +117,7 @@ async fn query_view(
         let ok = info.contains("cluster_state:ok");
         Ok((View { node: name.to_owned(), ok, nodes, error: String::new() }, places))
     };
-    timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err("timed out".to_owned()))
+    timeout(TIMEOUT, asked).await.unwrap_or(Err(QueryError::Timeout))
 }
 
 /// The views of all nodes that the node at this address knows.
@@ -126,13 +126,15 @@ pub(super) async fn of_address(
     options: &connection::ConnectOptions,
 ) -> Result<Vec<View>, PluginError> {
     let password = std::env::var("REDISCLI_AUTH").ok().filter(|word| !word.is_empty());
-    let connector = Connector::of(options, address, password).map_err(PluginError::Views)?;
+    let connector =
+        Connector::of(options, address, password).map_err(|e| PluginError::Views(e.to_string()))?;
     let first = query_view(address, address, &connector).await;
     let (_, places) = first.map_err(|e| PluginError::Views(format!("{address}: {e}")))?;
     let mut views = Vec::new();
     for place in places {
         let seen = query_view(&place, &place, &connector).await;
-        views.push(seen.map_or_else(|why| View::missing(&place, why), |(view, _)| view));
+        views
+            .push(seen.map_or_else(|why| View::missing(&place, why.to_string()), |(view, _)| view));
     }
     Ok(views)
 }
@@ -146,7 +148,7 @@ pub(super) async fn of_cluster(
     let connector = control_port::connector(session, &name).await?;
     let view_of = async |pod: &Pod| {
         let route = timeout(TIMEOUT, control_port::route_to(session, pod)).await;
-        let route = route.map_err(|_| "kubectl port-forward timed out")??;
+        let route = route.map_err(|_| QueryError::ForwardTimeout)??;
         query_view(&pod.name_any(), &route.address, &connector).await
     };
     let mut views = Vec::new();
@@ -154,7 +156,12 @@ pub(super) async fn of_cluster(
     let pods = session.pods(&name).await?.into_iter();
     for pod in pods.filter(|pod| pod.labels().contains_key(LABEL_SHARD)) {
         let view = view_of(&pod).await;
-        views.push(view.map_or_else(|why| View::missing(&pod.name_any(), why), |(view, _)| view));
+        views.push(
+            view.map_or_else(
+                |why| View::missing(&pod.name_any(), why.to_string()),
+                |(view, _)| view,
+            ),
+        );
     }
     views.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(views)

@@ -444,7 +444,7 @@ fn readable(event: Event<DynamicObject>, caches: &Caches) -> Option<Event<RedisC
             Ok(reading) => reading,
             Err(error) => {
                 tracing::warn!(
-                    target: LOG, name, error,
+                    target: LOG, name, error = error.to_string(),
                     "Failed to parse a RedisCluster; skipping it."
                 );
                 return None;

@@ -19,6 +19,15 @@ use crate::runtime::cache::ClusterKey;
 /// Tolerance for a certificate that was just issued by a host whose clock is ahead.
 const CLOCK_SKEW: Duration = Duration::from_secs(5);
 
+/// The key of a TLS Secret that cannot be used.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum BundleError {
+    #[error("{0} is missing; tls.crt, tls.key and ca.crt are required")]
+    Missing(&'static str),
+    #[error("{0}: {1}")]
+    Invalid(&'static str, Defect),
+}
+
 /// The public parts of a TLS Secret whose key matches its certificate.
 #[derive(Clone, Debug)]
 pub(super) struct Bundle {
@@ -28,12 +37,11 @@ pub(super) struct Bundle {
 
 impl Bundle {
     /// The error says what is wrong and how to fix it.
-    pub(super) fn read(data: &BTreeMap<String, ByteString>) -> Result<Self, String> {
-        let entry = |key: &str| {
-            let missing = || format!("{key} is missing; tls.crt, tls.key and ca.crt are required");
-            data.get(key).map(|value| value.0.as_slice()).ok_or_else(missing)
+    pub(super) fn read(data: &BTreeMap<String, ByteString>) -> Result<Self, BundleError> {
+        let entry = |key: &'static str| {
+            data.get(key).map(|value| value.0.as_slice()).ok_or(BundleError::Missing(key))
         };
-        let within = |key: &'static str| move |defect: Defect| format!("{key}: {defect}");
+        let within = |key: &'static str| move |defect: Defect| BundleError::Invalid(key, defect);
         let chain = Chain::from_pem(entry("tls.crt")?).map_err(within("tls.crt"))?;
         chain.check_key(entry("tls.key")?).map_err(within("tls.key"))?;
         let roots = roots_from_pem(entry("ca.crt")?).map_err(within("ca.crt"))?;
@@ -65,7 +73,7 @@ impl Bundle {
 /// Judges the Secret of `tls`, which is `None` when it does not exist. `observed` must already have
 /// the nodes' answers.
 pub(super) fn judge(
-    secret: Option<&Result<Bundle, String>>,
+    secret: Option<&Result<Bundle, BundleError>>,
     key: &ClusterKey,
     (spec, tls): (&RedisClusterSpec, &Tls),
     observed: &Observed,
@@ -74,7 +82,7 @@ pub(super) fn judge(
     let unusable = |why: &str| CertificateFact::Unusable { why: format!("Secret {name}: {why}") };
     let bundle = match secret {
         None => return CertificateFact::Unusable { why: format!("Secret {name} does not exist") },
-        Some(Err(why)) => return unusable(why),
+        Some(Err(why)) => return unusable(&why.to_string()),
         Some(Ok(bundle)) => bundle,
     };
     let now = UnixTime::since_unix_epoch(Duration::from_millis(observed.at_ms as u64) + CLOCK_SKEW);

@@ -5,10 +5,19 @@
 //! identity. Its spec is replaced by a placeholder that is never planned on.
 
 use kube::api::DynamicObject;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::RedisCluster;
 use crate::validate::InvalidSpec;
+
+/// Why an object is unreadable even without its spec.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParseError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("{}: {}", .0.path, .0.message)]
+    Field(InvalidSpec),
+}
 
 /// The result of parsing an object.
 #[derive(Debug)]
@@ -23,8 +32,8 @@ pub(super) struct Parsed {
 ///
 /// # Errors
 /// When not even its status can be read, so that nothing may be written to it.
-pub(super) fn read(raw: DynamicObject) -> Result<Parsed, String> {
-    let mut value = serde_json::to_value(raw).map_err(|e| e.to_string())?;
+pub(super) fn read(raw: DynamicObject) -> Result<Parsed, ParseError> {
+    let mut value = serde_json::to_value(raw)?;
     let error = match serde_path_to_error::deserialize::<_, RedisCluster>(&value) {
         Ok(object) => return Ok(Parsed { object, fault: None }),
         Err(error) => error,
@@ -34,16 +43,19 @@ pub(super) fn read(raw: DynamicObject) -> Result<Parsed, String> {
     if let Some(spec) = value.get_mut("spec") {
         *spec = json!({"shards": 1});
     }
-    let object = serde_json::from_value(Value::clone(&value))
-        .map_err(|_| format!("{}: {}", fault.path, fault.message))?;
-    Ok(Parsed { object, fault: Some(fault) })
+    match serde_json::from_value(value) {
+        Ok(object) => Ok(Parsed { object, fault: Some(fault) }),
+        Err(_) => Err(ParseError::Field(fault)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
-    fn read_from(spec: Value, status: Value) -> Result<Parsed, String> {
+    fn read_from(spec: Value, status: Value) -> Result<Parsed, ParseError> {
         let object = json!({
             "apiVersion": "holdfast.dev/v1alpha1", "kind": "RedisCluster",
             "metadata": {"name": "cache", "namespace": "db", "generation": 4},
