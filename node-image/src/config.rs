@@ -37,6 +37,11 @@ struct OutputLimits {
     pubsub: OutputLimit,
 }
 
+/// A setting that durable mode requires and the configuration lacks.
+#[derive(Debug, thiserror::Error)]
+#[error("holdfast-durability sync needs {0}")]
+pub(crate) struct DurabilityNeeds(&'static str);
+
 /// Converts a directive's value to text. Invalid UTF-8 is refused, because a password with replaced
 /// bytes would lock everyone out.
 pub fn as_text(value: &[u8]) -> Result<&str, String> {
@@ -185,7 +190,7 @@ impl Config {
     }
 
     /// Fails if durable mode is on without a setting that it depends on.
-    pub(crate) fn check_durability(&self) -> Result<(), String> {
+    pub(crate) fn check_durability(&self) -> Result<(), DurabilityNeeds> {
         let needs = [
             (self.cluster_enabled(), "cluster-enabled yes"),
             (self.yes(Name::Appendonly), "appendonly yes"),
@@ -195,7 +200,7 @@ impl Config {
             (self.yes(Name::ReplicaIgnoreMaxmemory), "replica-ignore-maxmemory yes"),
         ];
         match needs.iter().find(|(holds, _)| !holds && self.is_durable()) {
-            Some((_, setting)) => Err(format!("holdfast-durability sync needs {setting}")),
+            Some((_, setting)) => Err(DurabilityNeeds(setting)),
             None => Ok(()),
         }
     }

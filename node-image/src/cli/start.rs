@@ -181,7 +181,7 @@ fn run(config: Config, log: logging::Log, args: Vec<String>) -> Result<u8, Start
     let ports = listen_everywhere(&config)?;
     let mut config = prepare_directory(config)?;
     let _held_to_the_end = disk::lock::take(&config)?;
-    config.check_durability().map_err(StartError::Other)?;
+    config.check_durability().map_err(|why| StartError::Other(why.to_string()))?;
     open_files::fit(&mut config).map_err(StartError::Other)?;
     choose_pages(&config);
     allocator::start(config.clone()).map_err(system("start a thread"))?;

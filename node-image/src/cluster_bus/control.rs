@@ -14,13 +14,14 @@ pub mod request;
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 
-use holdfast_wire::resp::request::{Limits, Parser, Step};
+use holdfast_wire::resp::request::{Limits, Parser, ProtocolError, Step};
 use holdfast_wire::resp::{Protocol, ReplyBuf};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 
 use crate::config::file::read_secret;
 use crate::messages::WriteReply;
+use crate::messages::reply::CommandError;
 use crate::net::buffered::{ReadStatus, Stream};
 use request::{ControlCommand, ControlRequest};
 
@@ -220,7 +221,7 @@ impl ControlConnections {
                 Ok(request) => request?,
                 Err(text) => {
                     connection.ending = true;
-                    self.answer(number, Err(format!("ERR {text}")));
+                    self.answer(number, Err(CommandError::text(format!("ERR {text}"))));
                     return None;
                 }
             };
@@ -238,7 +239,7 @@ impl ControlConnections {
                     return Some(order);
                 }
                 Ok(None) => self.answer(number, Ok(Box::new(ReplyBuf::ok))),
-                Err(text) => self.answer(number, Err(text)),
+                Err(error) => self.answer(number, Err(error)),
             }
         }
     }
@@ -248,11 +249,11 @@ impl ControlConnections {
         &mut self,
         number: u64,
         words: &[&[u8]],
-    ) -> Result<Option<ControlCommand>, String> {
+    ) -> Result<Option<ControlCommand>, CommandError> {
         let said = request::parse(words)?;
         let authenticated = self.connections.get(&number).is_some_and(|c| c.authenticated);
         if !authenticated && !matches!(said, ControlRequest::Auth { .. }) {
-            return Err("NOAUTH Authentication required.".to_owned());
+            return Err(CommandError::new("NOAUTH Authentication required."));
         }
         match said {
             ControlRequest::Auth { user, password } => self.authenticate(number, user, password),
@@ -272,7 +273,7 @@ impl ControlConnections {
         number: u64,
         user: &[u8],
         password: &[u8],
-    ) -> Result<Option<ControlCommand>, String> {
+    ) -> Result<Option<ControlCommand>, CommandError> {
         let mut right = same(password, self.password.as_bytes());
         if !right && !self.password_file.as_os_str().is_empty() {
             // The Secret may have been rotated. The mounted file is on tmpfs, so reading is fast.
@@ -282,7 +283,9 @@ impl ControlConnections {
             }
         }
         if !right || user != b"holdfast" || self.password.is_empty() {
-            return Err("WRONGPASS invalid username-password pair or user is disabled.".to_owned());
+            return Err(CommandError::new(
+                "WRONGPASS invalid username-password pair or user is disabled.",
+            ));
         }
         if let Some(connection) = self.connections.get_mut(&number) {
             connection.authenticated = true;
@@ -290,7 +293,11 @@ impl ControlConnections {
         Ok(None)
     }
 
-    fn take_fence(&mut self, number: u64, token: u64) -> Result<Option<ControlCommand>, String> {
+    fn take_fence(
+        &mut self,
+        number: u64,
+        token: u64,
+    ) -> Result<Option<ControlCommand>, CommandError> {
         if token < self.fence {
             return Err(self.fenced());
         }
@@ -316,24 +323,24 @@ impl ControlConnections {
                 connection.fencing = None;
                 connection.fence = if durable { connection.fence } else { 0 };
             }
-            let refused = "ERR the fencing token could not be written to disk".to_owned();
+            let refused = CommandError::new("ERR the fencing token could not be written to disk");
             let ok: WriteReply = Box::new(ReplyBuf::ok);
             self.answer(*number, if durable { Ok(ok) } else { Err(refused) });
         }
         waiting
     }
 
-    fn fenced(&self) -> String {
-        format!("FENCED a higher token {} was seen", self.fence)
+    fn fenced(&self) -> CommandError {
+        CommandError::text(format!("FENCED a higher token {} was seen", self.fence))
     }
 
     /// Sends the reply to a connection's command, which allows its next request.
-    pub(crate) fn answer(&mut self, number: u64, reply: Result<WriteReply, String>) {
+    pub(crate) fn answer(&mut self, number: u64, reply: Result<WriteReply, CommandError>) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
         let mut out = ReplyBuf::new(connection.protocol);
         match reply {
             Ok(write) => write(&mut out),
-            Err(text) => out.error(&text),
+            Err(error) => out.error(error.as_str()),
         }
         connection.busy = false;
         let sent = connection.stream.queue(out.as_bytes()).and_then(|()| connection.stream.flush());
@@ -344,18 +351,17 @@ impl ControlConnections {
 }
 
 impl Connection {
-    fn next_request(&mut self) -> Result<Option<Vec<Vec<u8>>>, String> {
+    fn next_request(&mut self) -> Result<Option<Vec<Vec<u8>>>, ProtocolError> {
         let limits = if self.authenticated {
             Limits::authenticated(ARGUMENT_BYTES_MAX)
         } else {
             Limits::UNAUTHENTICATED
         };
         let inbox = &mut self.stream.inbox;
-        let (request, end) = match self.parser.next(inbox, 0, &limits) {
-            Err(error) => return Err(error.to_string()),
-            Ok(Step::Incomplete) => return Ok(None),
-            Ok(Step::Inline { words, end }) => (words, end),
-            Ok(Step::Request { end }) => {
+        let (request, end) = match self.parser.next(inbox, 0, &limits)? {
+            Step::Incomplete => return Ok(None),
+            Step::Inline { words, end } => (words, end),
+            Step::Request { end } => {
                 let word = |range: &std::ops::Range<usize>| {
                     inbox.get(range.clone()).unwrap_or_default().to_vec()
                 };

@@ -10,6 +10,7 @@ use super::event_loop::Bus;
 use crate::config::SLOTS_ARE_FIXED;
 use crate::disk::ToDisk;
 use crate::messages::bus::{Asker, FromBus};
+use crate::messages::reply::CommandError;
 
 impl Bus {
     pub(super) fn on_control(&mut self, token: Token, readable: bool, writable: bool) {
@@ -24,7 +25,7 @@ impl Bus {
         let Some(order) = self.controls.next_order(connection) else { return };
         let asker = Asker::Control(connection);
         if order.moves_slots() && self.shared.config.load().client_mode() != ClientMode::Cluster {
-            return self.reply(asker, Err(format!("ERR {SLOTS_ARE_FIXED}")));
+            return self.reply(asker, Err(CommandError::text(format!("ERR {SLOTS_ARE_FIXED}"))));
         }
         match order {
             ControlCommand::Ping => {
@@ -32,8 +33,9 @@ impl Bus {
             }
             ControlCommand::State => {
                 let state = self.state();
-                let text = serde_json::to_vec(&state)
-                    .map_err(|error| format!("ERR failed to encode the state as JSON: {error}"));
+                let text = serde_json::to_vec(&state).map_err(|error| {
+                    CommandError::text(format!("ERR failed to encode the state as JSON: {error}"))
+                });
                 let reply = text.map(|text| {
                     Box::new(move |out: &mut ReplyBuf| out.bulk(&text))
                         as crate::messages::WriteReply

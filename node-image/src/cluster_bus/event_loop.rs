@@ -21,6 +21,7 @@ use crate::disk::ToDisk;
 use crate::disk::nodes_conf::ToNodesConf;
 use crate::messages::bus::{Asker, FromBus, ToBus};
 use crate::messages::pubsub::Batches;
+use crate::messages::reply::CommandError;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, cluster_reply};
 use crate::net::resolver::Resolver;
@@ -206,7 +207,8 @@ impl Bus {
             ToBus::KeysCounted { question, facts } => self.keys_counted(question, facts),
             ToBus::ExternalSet { connection, result } => {
                 let ok = cluster_reply::writer(holdfast_cluster::Reply::Ok);
-                let result = result.map(|()| ok).map_err(|why| format!("ERR {why}"));
+                let result =
+                    result.map(|()| ok).map_err(|why| CommandError::text(format!("ERR {why}")));
                 self.reply(Asker::Control(connection), result);
             }
             ToBus::Replication(facts) => self.events.push_back(Event::Replication(facts)),

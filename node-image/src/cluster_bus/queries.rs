@@ -99,15 +99,16 @@ impl Bus {
         match asker {
             // A thread that no longer waits has no use for the answer.
             Asker::Thread(waiting) => drop(waiting.send(result)),
-            asker => self.reply(asker, result.map(cluster_reply::writer)),
+            asker => {
+                self.reply(asker, result.map(cluster_reply::writer).map_err(CommandError::text));
+            }
         }
     }
 
     /// Sends a reply to the requester.
-    pub(super) fn reply(&mut self, asker: Asker, reply: Result<WriteReply, String>) {
+    pub(super) fn reply(&mut self, asker: Asker, reply: Result<WriteReply, CommandError>) {
         match asker {
             Asker::Client(token) => {
-                let reply = reply.map_err(CommandError::text);
                 self.to_core.send(ToCore::Answer { token, reply });
             }
             Asker::Control(connection) => {
@@ -115,10 +116,11 @@ impl Bus {
                 self.to_read.push(connection);
             }
             Asker::Thread(waiting) => {
-                let _ = waiting.send(reply.map(|_| Reply::Ok));
+                let _ =
+                    waiting.send(reply.map(|_| Reply::Ok).map_err(|error| error.0.into_owned()));
             }
             Asker::Import(client) => {
-                let result = reply.map(drop);
+                let result = reply.map(drop).map_err(|error| error.0.into_owned());
                 self.notify_core(FromBus::Keys(migration::KeyRequest::Claimed { client, result }));
             }
         }

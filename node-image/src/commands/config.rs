@@ -130,7 +130,9 @@ fn set(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
             return Err(failed(&name, "duplicate parameter"));
         }
         seen.push(directive.id);
-        let set = as_text(value).and_then(|value| set_one(&mut config, directive, value));
+        let set = as_text(value).and_then(|value| {
+            set_one(&mut config, directive, value).map_err(|error| error.to_string())
+        });
         // Setting a directive to its current value is always allowed.
         if set.is_err() || config.differs(&ctx.core.config, directive.id) {
             check_when(ctx.core, ctx.client, directive).map_err(|why| match why {

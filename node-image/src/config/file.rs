@@ -62,6 +62,30 @@ pub enum FileError {
     },
 }
 
+/// Why one line is refused.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error("Unbalanced quotes in configuration line")]
+    Quotes,
+    #[error("wrong number of arguments")]
+    Arity,
+    #[error("Bad directive or wrong number of arguments")]
+    BadDirective,
+    #[error("Duplicate user found. A user can only be defined once in config files")]
+    DuplicateUser,
+    #[error("include files are nested too deeply")]
+    IncludeDepth,
+    #[error(transparent)]
+    Included(#[from] ConfigError),
+    #[error(transparent)]
+    Pattern(#[from] glob::PatternError),
+    #[error(transparent)]
+    Directory(#[from] glob::GlobError),
+    /// The directive's parser refuses the value.
+    #[error("{0}")]
+    Value(String),
+}
+
 struct Reader<'a> {
     commands: Lookup<'a>,
     config: Config,
@@ -99,7 +123,7 @@ pub fn read(args: &[String], commands: Lookup<'_>) -> Result<Config, ConfigError
             place: "Reading the command line".to_owned(),
             line: at + 1,
             text: text.clone(),
-            why,
+            why: why.to_string(),
         })?;
     }
     refuse_what_is_not_done(&reader.config)?;
@@ -161,14 +185,14 @@ impl Reader<'_> {
             if trimmed.is_empty() || trimmed.starts_with(b"#") {
                 continue;
             }
-            self.text(trimmed, depth).map_err(|why| error(at + 1, trimmed, why))?;
+            self.text(trimmed, depth).map_err(|why| error(at + 1, trimmed, why.to_string()))?;
         }
         Ok(())
     }
 
-    fn text(&mut self, text: &[u8], depth: usize) -> Result<(), String> {
+    fn text(&mut self, text: &[u8], depth: usize) -> Result<(), LineError> {
         let Some(words) = split_words(text) else {
-            return Err("Unbalanced quotes in configuration line".into());
+            return Err(LineError::Quotes);
         };
         let Some((name, values)) = words.split_first() else { return Ok(()) };
         if name.eq_ignore_ascii_case(b"user") {
@@ -179,57 +203,56 @@ impl Reader<'_> {
             .iter()
             .map(|value| as_text(value))
             .collect::<Result<_, _>>()
-            .map_err(|why| format!("{name}: {why}"))?;
+            .map_err(|why| LineError::Value(format!("{name}: {why}")))?;
         self.line(&name, &values, depth)
     }
 
-    fn line(&mut self, name: &str, values: &[&str], depth: usize) -> Result<(), String> {
+    fn line(&mut self, name: &str, values: &[&str], depth: usize) -> Result<(), LineError> {
         if name.eq_ignore_ascii_case("include") {
-            let [path] = values else { return Err("wrong number of arguments".into()) };
+            let [path] = values else { return Err(LineError::Arity) };
             if depth >= INCLUDES_MAX {
-                return Err("include files are nested too deeply".into());
+                return Err(LineError::IncludeDepth);
             }
             return self.include(path, depth + 1);
         }
         if name.eq_ignore_ascii_case("rename-command") {
-            return self.config.renamed.rename(values, self.commands);
+            return self.config.renamed.rename(values, self.commands).map_err(LineError::Value);
         }
         let directive = match self.config.notices.resolve(name, &values.join(" ")) {
             Resolved::Known(directive, None) => directive,
             Resolved::Known(directive, Some(value)) => {
-                return self.config.set(directive, &[&value]);
+                return self.config.set(directive, &[&value]).map_err(LineError::Value);
             }
-            Resolved::Foreign(verdict) if !values.is_empty() => return verdict,
-            _ => return Err("Bad directive or wrong number of arguments".into()),
+            Resolved::Foreign(verdict) if !values.is_empty() => {
+                return verdict.map_err(LineError::Value);
+            }
+            _ => return Err(LineError::BadDirective),
         };
         if directive.id == Name::Save && !std::mem::replace(&mut self.save_seen, true) {
-            self.config.set(directive, &[""])?;
+            self.config.set(directive, &[""]).map_err(LineError::Value)?;
         }
         self.config.named.push(directive.id);
-        self.config.set(directive, values)
+        self.config.set(directive, values).map_err(LineError::Value)
     }
 
     /// Reads an included path. With wildcards it may match many files or none.
-    fn include(&mut self, path: &str, depth: usize) -> Result<(), String> {
+    fn include(&mut self, path: &str, depth: usize) -> Result<(), LineError> {
         if !path.contains(['*', '?', '[']) {
-            return self.file(Path::new(path), depth).map_err(|e| e.to_string());
+            return Ok(self.file(Path::new(path), depth)?);
         }
         // Mounted volumes contain internal directories whose names begin with a dot.
         let options =
             glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
-        for found in glob::glob_with(path, options).map_err(|error| error.to_string())? {
-            let found = found.map_err(|error| error.to_string())?;
-            self.file(&found, depth).map_err(|e| e.to_string())?;
+        for found in glob::glob_with(path, options)? {
+            self.file(&found?, depth)?;
         }
         Ok(())
     }
 
-    fn user(&mut self, words: &[Vec<u8>]) -> Result<(), String> {
-        let Some(name) = words.first() else { return Err("wrong number of arguments".into()) };
+    fn user(&mut self, words: &[Vec<u8>]) -> Result<(), LineError> {
+        let Some(name) = words.first() else { return Err(LineError::Arity) };
         if self.config.users.iter().any(|user| user.first().is_some_and(|known| known == name)) {
-            return Err(
-                "Duplicate user found. A user can only be defined once in config files".into()
-            );
+            return Err(LineError::DuplicateUser);
         }
         self.config.users.push(words.to_vec());
         Ok(())

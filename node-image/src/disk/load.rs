@@ -332,10 +332,10 @@ impl Open {
                     Err(problem) => return self.broken(problem, chain),
                 }
             }
-            let step = read_command(rest).map_err(|problem| problem.to_string());
+            let step = read_command(rest).map_err(batches::BatchError::from);
             let step = match step.and_then(batches::believe(rest)) {
                 Ok(step) => step,
-                Err(problem) => return self.broken(&problem, chain),
+                Err(problem) => return self.broken(&problem.to_string(), chain),
             };
             let (args, bytes) = match step {
                 // A large command is not parsed again until its buffer has doubled.
@@ -395,7 +395,9 @@ impl Open {
             return Err(self.damaged("a batch ends inside a transaction"));
         }
         let log_bytes = batch.passed.saturating_add(batch.log.len() as u64);
-        chain.on_batch(&batch.line, log_bytes).map_err(|problem| self.damaged(&problem))?;
+        chain
+            .on_batch(&batch.line, log_bytes)
+            .map_err(|problem| self.damaged(&problem.to_string()))?;
         self.batches_end = self.offset;
         Ok(Loaded::Log { begin: batch.line.end - batch.log.len() as u64, bytes: batch.log })
     }

@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use super::aof_files::{self, AofNames};
-use super::load::batches::{Found, decode, find};
+use super::load::batches::{BatchError, Found, decode, find};
 use crate::messages::disk::{FromDisk, LogChunk};
 use crate::messages::{Outbox, ToCore};
 
@@ -44,7 +44,7 @@ impl LogReader {
         std::thread::Builder::new().name(format!("log-{run}")).spawn(move || {
             let tail = Tail { names, at: from, ..Tail::default() };
             if let Err(error) = send(run, tail, &core, &orders) {
-                core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Err(error) }));
+                core.send(ToCore::Disk(FromDisk::LogPiece { run, piece: Err(error.to_string()) }));
             }
         })?;
         Ok(LogReader { go_on })
@@ -57,12 +57,29 @@ impl LogReader {
     }
 }
 
+/// Why the log cannot be read from an offset.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("no data follows that offset")]
+    PastEnd,
+    #[error("the file starts after that offset")]
+    BeforeStart,
+    #[error("{0}")]
+    Damaged(&'static str),
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    #[error(transparent)]
+    Manifest(#[from] aof_files::AofError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
 fn send(
     run: u64,
     mut tail: Tail,
     core: &Outbox<ToCore>,
     go_on: &Receiver<()>,
-) -> Result<(), String> {
+) -> Result<(), ReadError> {
     let mut rests = 0;
     loop {
         let mut piece = LogChunk { bytes: Vec::new(), is_end: false };
@@ -76,7 +93,7 @@ fn send(
         }
         rests = if is_idle { rests + 1 } else { 0 };
         if rests > RESTS_MAX {
-            return Err("no data follows that offset".to_owned());
+            return Err(ReadError::PastEnd);
         }
         if is_idle {
             std::thread::sleep(REST);
@@ -101,7 +118,7 @@ struct Tail {
 
 impl Tail {
     /// Appends the next batch's log bytes after `at`. False at the end of the written data.
-    fn read_batch(&mut self, out: &mut Vec<u8>) -> Result<bool, String> {
+    fn read_batch(&mut self, out: &mut Vec<u8>) -> Result<bool, ReadError> {
         loop {
             let rest = self.buffer.get(self.done..).unwrap_or_default();
             if rest.starts_with(b"#TS:")
@@ -119,8 +136,7 @@ impl Tail {
                     if line.end <= self.at {
                         continue;
                     }
-                    let known =
-                        self.at.checked_sub(begin).ok_or("the file starts after that offset")?;
+                    let known = self.at.checked_sub(begin).ok_or(ReadError::BeforeStart)?;
                     out.extend_from_slice(log.get(known as usize..).unwrap_or_default());
                     self.at = line.end;
                     return Ok(true);
@@ -130,20 +146,20 @@ impl Tail {
                         return Ok(false);
                     }
                 }
-                Found::Damaged(problem) => return Err(problem.to_owned()),
+                Found::Damaged(problem) => return Err(ReadError::Damaged(problem)),
             }
         }
     }
 
     /// Reads until `wanted` bytes are buffered. False if they are not written yet.
-    fn read_more(&mut self, wanted: usize) -> Result<bool, String> {
+    fn read_more(&mut self, wanted: usize) -> Result<bool, ReadError> {
         self.buffer.drain(..self.done);
         self.done = 0;
         while self.buffer.len() < wanted {
             let mut count = 0;
             if let Some(file) = &mut self.file {
                 let piece = file.take(READ_BYTES as u64).read_to_end(&mut self.buffer);
-                count = piece.map_err(|error| error.to_string())?;
+                count = piece?;
             }
             // The file that is written now has no successor, and grows.
             if count == 0 && (!self.buffer.is_empty() || !self.open_next()?) {
@@ -156,10 +172,9 @@ impl Tail {
         Ok(true)
     }
 
-    fn open_next(&mut self) -> Result<bool, String> {
+    fn open_next(&mut self) -> Result<bool, ReadError> {
         if self.later.is_empty() {
-            let manifest =
-                aof_files::read_manifest(&self.names).map_err(|error| error.to_string())?;
+            let manifest = aof_files::read_manifest(&self.names)?;
             let files = manifest.unwrap_or_default().increments.into_iter();
             let later = files.filter(|file| file.seq > self.seq);
             self.later = later.map(|file| (file.seq, self.names.path(&file.name))).collect();
@@ -170,12 +185,12 @@ impl Tail {
         // The file may have grown between the last read and the creation of its successor.
         if let Some(file) = &mut self.file {
             let more = file.take(READ_BYTES as u64).read_to_end(&mut self.buffer);
-            if more.map_err(|error| error.to_string())? > 0 {
+            if more? > 0 {
                 return Ok(true);
             }
         }
         let Some((seq, path)) = self.later.pop_front() else { return Ok(false) };
-        self.file = Some(File::open(&path).map_err(|error| error.to_string())?);
+        self.file = Some(File::open(&path)?);
         self.seq = seq;
         Ok(true)
     }

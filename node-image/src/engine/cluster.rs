@@ -46,13 +46,14 @@ pub fn on_message(core: &mut Core, message: FromBus) {
             core.to_bus.send(ToBus::KeysCounted { question, facts });
         }
         FromBus::Zone { zone, connection } => {
-            let result = reconfigure::set_as_one(core, &[(Name::AvailabilityZone, zone)]);
+            let result = reconfigure::set_as_one(core, &[(Name::AvailabilityZone, zone)])
+                .map_err(|error| error.to_string());
             core.to_bus.send(ToBus::ExternalSet { connection, result });
         }
         FromBus::External { address, port, connection } => {
             // Set both together, so that no address is announced without a listener behind it.
             let news = [(Name::ExternalPort, port.to_string()), (Name::ExternalAddress, address)];
-            let result = reconfigure::set_as_one(core, &news);
+            let result = reconfigure::set_as_one(core, &news).map_err(|error| error.to_string());
             core.to_bus.send(ToBus::ExternalSet { connection, result });
         }
         FromBus::Keys(order) => migration::on_order(core, order),

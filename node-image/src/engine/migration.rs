@@ -107,7 +107,7 @@ pub(crate) fn on_order(core: &mut Core, order: KeyRequest) {
     match order {
         KeyRequest::Export { job, slots, feed, flow, reply } => {
             let begun = export::begin(core, job, slots, feed, flow);
-            if reply.send(begun).is_err() {
+            if reply.send(begun.map_err(|error| error.to_string())).is_err() {
                 export::end(core, job);
             }
         }

@@ -12,6 +12,24 @@ use crate::engine::{oom_score, standalone};
 use crate::messages::reply::CommandError;
 use crate::net::tls;
 
+/// Why a directive cannot be changed at run time.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SetError {
+    #[error(
+        "The operating system is not able to handle the specified number of clients, try with {0}"
+    )]
+    TooManyClients(u64),
+    #[error("No such file or directory")]
+    NoDirectory,
+    #[error(transparent)]
+    Path(#[from] std::io::Error),
+    /// The directive's parser refuses the value.
+    #[error("{0}")]
+    Value(String),
+    #[error("{}", .0.as_str())]
+    Apply(CommandError),
+}
+
 pub(crate) fn failed(name: &str, why: &str) -> CommandError {
     CommandError::text(format!(
         "ERR CONFIG SET failed (possibly related to argument '{name}') - {why}"
@@ -19,14 +37,14 @@ pub(crate) fn failed(name: &str, why: &str) -> CommandError {
 }
 
 /// Sets all the directives atomically, or changes nothing and returns the reason.
-pub(crate) fn set_as_one(core: &mut Core, directives: &[(Name, String)]) -> Result<(), String> {
+pub(crate) fn set_as_one(core: &mut Core, directives: &[(Name, String)]) -> Result<(), SetError> {
     let mut config = Config::clone(&core.config);
     for (name, value) in directives {
         let Some(directive) = TABLE.get(*name as usize) else { continue };
         set_one(&mut config, directive, value)?;
     }
     let seen: Vec<Name> = directives.iter().map(|(name, _)| *name).collect();
-    put_in_force(core, config, &seen).map_err(|error| error.0.into_owned())?;
+    put_in_force(core, config, &seen).map_err(SetError::Apply)?;
     let names: Vec<&str> =
         seen.iter().filter_map(|name| Some(TABLE.get(*name as usize)?.name)).collect();
     tracing::info!("Applied configuration changes at run time: {}.", names.join(", "));
@@ -40,7 +58,7 @@ pub(crate) fn put_in_force(
     mut config: Config,
     seen: &[Name],
 ) -> Result<(), CommandError> {
-    config.check_durability().map_err(|why| failed("holdfast-durability", &why))?;
+    config.check_durability().map_err(|why| failed("holdfast-durability", &why.to_string()))?;
     apply_outside(core, &mut config, seen)?;
     if seen.contains(&Name::Requirepass) {
         core.acl.forget_requirepass();
@@ -127,27 +145,24 @@ pub(crate) fn set_one(
     config: &mut Config,
     directive: &Directive,
     value: &str,
-) -> Result<(), String> {
+) -> Result<(), SetError> {
     match directive.id {
         Name::Maxclients => {
-            config.set(directive, &[value])?;
+            config.set(directive, &[value]).map_err(SetError::Value)?;
             let wanted = config.size(Name::Maxclients) as u64;
             let fitting = open_files::make_room_for(wanted);
             if fitting < wanted {
-                return Err(format!(
-                    "The operating system is not able to handle the specified number of clients, \
-                     try with {fitting}"
-                ));
+                return Err(SetError::TooManyClients(fitting));
             }
             Ok(())
         }
         Name::Dir => {
-            let path = std::path::absolute(value).map_err(|error| error.to_string())?;
+            let path = std::path::absolute(value)?;
             if !path.is_dir() {
-                return Err("No such file or directory".to_owned());
+                return Err(SetError::NoDirectory);
             }
-            config.set(directive, &[&path.to_string_lossy()])
+            config.set(directive, &[&path.to_string_lossy()]).map_err(SetError::Value)
         }
-        _ => config.replace(directive, value),
+        _ => config.replace(directive, value).map_err(SetError::Value),
     }
 }

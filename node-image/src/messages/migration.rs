@@ -15,7 +15,7 @@ use holdfast_wire::resp::Value;
 use holdfast_wire::slot::SlotSet;
 
 use super::disk::SnapshotEntry;
-use super::reply::AnswerToken;
+use super::reply::{AnswerToken, CommandError};
 use crate::base::client_id::ClientId;
 use crate::net::peer;
 use crate::net::restore::PackedKey;
@@ -40,7 +40,7 @@ impl MigrationCommand {
             _ => Err(format!("ERR wrong number of arguments for 'cluster|{name}' command")),
         };
         match name.to_ascii_lowercase().as_slice() {
-            b"migrateslots" => Some(parse_start(rest)),
+            b"migrateslots" => Some(parse_start(rest).map_err(|error| error.0.into_owned())),
             b"getslotmigrations" => Some(alone(Self::List, "getslotmigrations")),
             b"cancelslotmigrations" => Some(alone(Self::Cancel, "cancelslotmigrations")),
             _ => None,
@@ -49,30 +49,30 @@ impl MigrationCommand {
 }
 
 /// `SLOTSRANGE start end [start end ...] NODE id`, once or more.
-fn parse_start(words: &[&[u8]]) -> Result<MigrationCommand, String> {
-    const SYNTAX: &str = "ERR syntax error";
+fn parse_start(words: &[&[u8]]) -> Result<MigrationCommand, CommandError> {
     if words.is_empty() {
-        return Err("ERR wrong number of arguments for 'cluster|migrateslots' command".to_owned());
+        return Err(CommandError::wrong_arity("cluster|migrateslots"));
     }
     let mut parts: Vec<(SlotSet, NodeId)> = Vec::new();
     let mut rest = words;
     while let Some((word, behind)) = rest.split_first() {
         // valkey-cli 9.1.0 sends the keyword with a terminating zero byte.
         if !word.strip_suffix(b"\0").unwrap_or(word).eq_ignore_ascii_case(b"slotsrange") {
-            return Err(SYNTAX.to_owned());
+            return Err(CommandError::SYNTAX);
         }
         let end = behind.iter().position(|word| word.eq_ignore_ascii_case(b"node"));
-        let (ranges, tail) = behind.split_at(end.ok_or(SYNTAX)?);
+        let (ranges, tail) = behind.split_at(end.ok_or(CommandError::SYNTAX)?);
         if ranges.is_empty() || ranges.len() % 2 == 1 {
-            return Err(SYNTAX.to_owned());
+            return Err(CommandError::SYNTAX);
         }
         let slots = holdfast_cluster::command::parse::slot_ranges(ranges)
-            .map_err(|error| error.to_string())?;
-        let id = tail.get(1).ok_or(SYNTAX)?;
-        let node = NodeId::from_ascii(id)
-            .map_err(|_| format!("ERR unknown node {}", String::from_utf8_lossy(id)))?;
+            .map_err(|error| CommandError::text(error.to_string()))?;
+        let id = tail.get(1).ok_or(CommandError::SYNTAX)?;
+        let node = NodeId::from_ascii(id).map_err(|_| {
+            CommandError::text(format!("ERR unknown node {}", String::from_utf8_lossy(id)))
+        })?;
         if parts.iter().any(|(other, _)| other.intersects(&slots)) {
-            return Err("ERR a slot is specified more than once".to_owned());
+            return Err(CommandError::new("ERR a slot is specified more than once"));
         }
         parts.push((slots, node));
         rest = tail.get(2..).unwrap_or_default();

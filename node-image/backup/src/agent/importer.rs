@@ -187,7 +187,7 @@ impl Importer<'_> {
         if let Some(request) = self.request().filter(|request| is_following && !request.force) {
             match import.cut_over(&request) {
                 Ok(Ok(summary)) => return Ok(Some(summary)),
-                Ok(Err(why)) => self.refuse(request, why),
+                Ok(Err(why)) => self.refuse(request, why.to_string()),
                 Err(error) => {
                     self.refuse(request, error.to_string());
                     return Err(error);

@@ -14,17 +14,31 @@ use crate::scratch::shown;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// For this long the source must have no writes. Meanwhile a sample of its keys is compared.
 const QUIET: Duration = Duration::from_millis(300);
-const BEHIND: &str = "the import did not catch up within 30 s; wait until its lag is small";
-const WRITTEN: &str = "the source still receives writes; stop its writers first";
 
 /// A summary, or why the import goes on.
-type Verdict = std::result::Result<String, String>;
+type Verdict = std::result::Result<String, Refusal>;
 
-fn unpaused(error: &Error) -> String {
-    format!(
-        "failed to pause the source: {error}. Stop its writers instead, and cut over without \
+/// Why the import goes on instead of cutting over.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("the import did not catch up within 30 s; wait until its lag is small")]
+    Behind,
+    #[error("the source still receives writes; stop its writers first")]
+    Written,
+    #[error(
+        "failed to pause the source: {0}. Stop its writers instead, and cut over without \
          --pause-source"
-    )
+    )]
+    Unpaused(Error),
+}
+
+/// How the copy differs from the source.
+#[derive(Debug, thiserror::Error)]
+enum Difference {
+    #[error("the source has {0} keys and this cluster {1}")]
+    Count(u64, u64),
+    #[error("the key {0} differs from the source")]
+    Key(String),
 }
 
 impl Import<'_> {
@@ -34,7 +48,7 @@ impl Import<'_> {
         }
         let verdict = match self.start_pause(request.pause_seconds) {
             Ok(()) => self.finish(request.full),
-            Err(error) => Ok(Err(unpaused(&error))),
+            Err(error) => Ok(Err(Refusal::Unpaused(error))),
         };
         if let Some(pause) = self.pause.take().filter(|_| !matches!(verdict, Ok(Ok(_)))) {
             pause.cancel(&self.source, &mut self.primaries);
@@ -50,7 +64,7 @@ impl Import<'_> {
     fn finish(&mut self, is_full: bool) -> Result<Verdict> {
         // Without writers, keys can only expire. So the target's count lies between these two.
         let keys_max = self.source_keys()?;
-        let Some(writes) = self.drain(true)? else { return Ok(Err(BEHIND.to_owned())) };
+        let Some(writes) = self.drain(true)? else { return Ok(Err(Refusal::Behind)) };
         let (keys, keys_min, started) = (self.target.keys()?, self.source_keys()?, Instant::now());
         // The source also counts keys in other nodes' slots, and expired ones while it is paused.
         // A proxy may count too few. Then each key of the copy must turn out to be equal.
@@ -59,14 +73,17 @@ impl Import<'_> {
             || self.feeds.iter().any(|feed| !feed.is_reliable());
         let compared = self.compare(is_full, writes)?;
         self.run_for(QUIET.saturating_sub(started.elapsed()))?;
-        if let Some(why) = self.unrest(writes)?.or((keys_min > keys_max).then_some(WRITTEN)) {
-            return Ok(Err(why.to_owned()));
+        if let Some(why) =
+            self.unrest(writes)?.or((keys_min > keys_max).then_some(Refusal::Written))
+        {
+            return Ok(Err(why));
         }
         self.source.confirm(&mut self.primaries)?;
         let left = self.target.keys()?;
         let counted = compared.and_then(|equal| {
-            let difference = || format!("the source has {equal} keys and this cluster {left}");
-            (keys <= keys_max || left <= equal).then_some(equal).ok_or_else(difference)
+            (keys <= keys_max || left <= equal)
+                .then_some(equal)
+                .ok_or(Difference::Count(equal, left))
         });
         let compared = counted.map_err(|difference| {
             Reason::ContentMismatch
@@ -79,10 +96,10 @@ impl Import<'_> {
         if let Some(pause) = &mut self.pause
             && let Err(error) = pause.seal(&mut self.source, &mut self.primaries)
         {
-            return Ok(Err(unpaused(&error)));
+            return Ok(Err(Refusal::Unpaused(error)));
         }
         if let Some(why) = self.unrest(writes)? {
-            return Ok(Err(why.to_owned()));
+            return Ok(Err(why));
         }
         self.source.check(&mut self.primaries)?;
         if let Some(pause) = &self.pause {
@@ -92,8 +109,10 @@ impl Import<'_> {
     }
 
     /// Why the source cannot count as quiet since it had made this many writes.
-    fn unrest(&mut self, writes: u64) -> Result<Option<&'static str>> {
-        Ok(self.drain(false)?.map_or(Some(BEHIND), |now| (now != writes).then_some(WRITTEN)))
+    fn unrest(&mut self, writes: u64) -> Result<Option<Refusal>> {
+        Ok(self
+            .drain(false)?
+            .map_or(Some(Refusal::Behind), |now| (now != writes).then_some(Refusal::Written)))
     }
 
     fn source_keys(&mut self) -> Result<u64> {
@@ -118,7 +137,11 @@ impl Import<'_> {
     }
 
     /// The number of equal keys, or the first difference. SCAN's order makes its start a sample.
-    fn compare(&mut self, is_full: bool, writes: u64) -> Result<std::result::Result<u64, String>> {
+    fn compare(
+        &mut self,
+        is_full: bool,
+        writes: u64,
+    ) -> Result<std::result::Result<u64, Difference>> {
         let (mut equal, time) = (0, QUIET / self.primaries.len() as u32);
         for index in 0..self.primaries.len() {
             let (mut cursor, started) = (self.primaries[index].start_scan()?, Instant::now());
@@ -135,8 +158,7 @@ impl Import<'_> {
                             equal += 1;
                         }
                         _ => {
-                            difference =
-                                Some(format!("the key {} differs from the source", shown(&[key])));
+                            difference = Some(Difference::Key(shown(&[key])));
                         }
                     }
                     Ok(())

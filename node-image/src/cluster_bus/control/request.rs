@@ -7,6 +7,7 @@ use holdfast_wire::id::{BootId, ClusterId, NodeId};
 use holdfast_wire::slot::SlotSet;
 
 use crate::messages::migration;
+use crate::messages::reply::CommandError;
 
 /// A parsed request.
 #[derive(Debug)]
@@ -111,17 +112,22 @@ impl ControlCommand {
 }
 
 /// Parses a request. The error is the text of the reply.
-pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
-    let Some((name, rest)) = words.split_first() else { return Err("ERR empty request".into()) };
+pub(crate) fn parse<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
+    let Some((name, rest)) = words.split_first() else {
+        return Err(CommandError::new("ERR empty request"));
+    };
     match name.to_ascii_lowercase().as_slice() {
         b"auth" => match rest {
             [user, password] => Ok(ControlRequest::Auth { user, password }),
-            _ => Err(arity("auth")),
+            _ => Err(CommandError::wrong_arity("auth")),
         },
         b"ping" => Ok(ControlRequest::Order(ControlCommand::Ping)),
         b"holdfast" => holdfast(rest),
         b"cluster" => cluster(rest).map(ControlRequest::Order),
-        _ => Err(format!("ERR unknown command '{}' on the control port", shown(name))),
+        _ => Err(CommandError::text(format!(
+            "ERR unknown command '{}' on the control port",
+            shown(name)
+        ))),
     }
 }
 
@@ -129,42 +135,42 @@ fn shown(word: &[u8]) -> String {
     String::from_utf8_lossy(word).chars().take(128).collect()
 }
 
-fn arity(name: &str) -> String {
-    format!("ERR wrong number of arguments for '{name}' command")
-}
-
-fn number(word: &[u8]) -> Result<u64, String> {
+fn number(word: &[u8]) -> Result<u64, CommandError> {
     let number = std::str::from_utf8(word).ok().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| "ERR value is not an integer or out of range".to_owned())
+    number.ok_or(CommandError::NOT_AN_INTEGER)
 }
 
 /// `HOLDFAST VOTERS PRIMARIES`, or `HOLDFAST VOTERS id id id`.
-fn voters(words: &[&[u8]]) -> Result<ControlCommand, String> {
+fn voters(words: &[&[u8]]) -> Result<ControlCommand, CommandError> {
     let arbiters = match words {
         [word] if word.eq_ignore_ascii_case(b"primaries") => None,
         ids => {
             let ids = ids.iter().map(|id| node_id(id)).collect::<Result<Vec<_>, _>>()?;
-            let error = "ERR expected PRIMARIES, or the IDs of three different arbiters";
+            let error =
+                CommandError::new("ERR expected PRIMARIES, or the IDs of three different arbiters");
             Some(holdfast_wire::voters::arbiters(ids).ok_or(error)?)
         }
     };
     Ok(ControlCommand::Cluster(ClusterCommand::Voters(arbiters)))
 }
 
-fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
-    let Some((name, rest)) = words.split_first() else { return Err(arity("holdfast")) };
+fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, CommandError> {
+    let Some((name, rest)) = words.split_first() else {
+        return Err(CommandError::wrong_arity("holdfast"));
+    };
     match (name.to_ascii_lowercase().as_slice(), rest) {
         (b"state", []) => Ok(ControlRequest::Order(ControlCommand::State)),
-        (b"state", _) => Err(arity("holdfast|state")),
+        (b"state", _) => Err(CommandError::wrong_arity("holdfast|state")),
         (b"fence", [token]) => Ok(ControlRequest::Fence(number(token)?)),
-        (b"fence", _) => Err(arity("holdfast|fence")),
+        (b"fence", _) => Err(CommandError::wrong_arity("holdfast|fence")),
         (b"dead", [node, boot_id, config_epoch]) => dead(node, boot_id, config_epoch),
-        (b"dead", _) => Err(arity("holdfast|dead")),
+        (b"dead", _) => Err(CommandError::wrong_arity("holdfast|dead")),
         (b"adopt", [cluster]) => {
-            let former = ClusterId::from_ascii(cluster).map_err(|error| format!("ERR {error}"))?;
+            let former = ClusterId::from_ascii(cluster)
+                .map_err(|error| CommandError::text(format!("ERR {error}")))?;
             Ok(ControlRequest::Order(ControlCommand::Cluster(ClusterCommand::Adopt(former))))
         }
-        (b"adopt", _) => Err(arity("holdfast|adopt")),
+        (b"adopt", _) => Err(CommandError::wrong_arity("holdfast|adopt")),
         (b"supersede", [id]) => Ok(ControlRequest::Order(ControlCommand::Cluster(
             ClusterCommand::Supersede(node_id(id)?),
         ))),
@@ -175,45 +181,51 @@ fn holdfast<'a>(words: &[&'a [u8]]) -> Result<ControlRequest<'a>, String> {
         (b"zone", [zone]) => Ok(ControlRequest::Order(ControlCommand::Zone(
             String::from_utf8_lossy(zone).into_owned(),
         ))),
-        (b"zone", _) => Err(arity("holdfast|zone")),
+        (b"zone", _) => Err(CommandError::wrong_arity("holdfast|zone")),
         (b"external", [b"-"]) => {
             Ok(ControlRequest::Order(ControlCommand::External { address: String::new(), port: 0 }))
         }
         (b"external", [address, port]) => external(address, port).map(ControlRequest::Order),
-        (b"external", _) => Err(arity("holdfast|external")),
+        (b"external", _) => Err(CommandError::wrong_arity("holdfast|external")),
         (b"setslots", [action, rest @ ..]) => set_slots(action, rest).map(ControlRequest::Order),
-        (b"setslots", _) => Err(arity("holdfast|setslots")),
+        (b"setslots", _) => Err(CommandError::wrong_arity("holdfast|setslots")),
         (b"movekeys", [target, ranges @ ..]) => {
             Ok(ControlRequest::Order(ControlCommand::MoveKeys {
                 target: node_id(target)?,
                 slots: slots(ranges)?,
             }))
         }
-        (b"movekeys", _) => Err(arity("holdfast|movekeys")),
-        _ => Err(format!("ERR unknown subcommand '{}' of HOLDFAST", shown(name))),
+        (b"movekeys", _) => Err(CommandError::wrong_arity("holdfast|movekeys")),
+        _ => {
+            Err(CommandError::text(format!("ERR unknown subcommand '{}' of HOLDFAST", shown(name))))
+        }
     }
 }
 
-fn node_id(word: &[u8]) -> Result<NodeId, String> {
-    NodeId::from_ascii(word).map_err(|error| format!("ERR {error}"))
+fn node_id(word: &[u8]) -> Result<NodeId, CommandError> {
+    NodeId::from_ascii(word).map_err(|error| CommandError::text(format!("ERR {error}")))
 }
 
-fn slots(ranges: &[&[u8]]) -> Result<SlotSet, String> {
+fn slots(ranges: &[&[u8]]) -> Result<SlotSet, CommandError> {
     if ranges.is_empty() {
-        return Err("ERR at least one slot range is required".to_owned());
+        return Err(CommandError::new("ERR at least one slot range is required"));
     }
-    slot_ranges(ranges).map_err(|error| error.to_string())
+    slot_ranges(ranges).map_err(|error| CommandError::text(error.to_string()))
 }
 
 /// `HOLDFAST SETSLOTS (IMPORTING id | MIGRATING id | NODE id | STABLE) start end [start end ...]`:
 /// `CLUSTER SETSLOT` for many slots, with one write of nodes.conf.
-fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<ControlCommand, String> {
+fn set_slots(action: &[u8], rest: &[&[u8]]) -> Result<ControlCommand, CommandError> {
     let (change, ranges) = match (action.to_ascii_lowercase().as_slice(), rest) {
         (b"stable", ranges) => (SlotChange::Stable, ranges),
         (b"importing", [id, ranges @ ..]) => (SlotChange::Importing(node_id(id)?), ranges),
         (b"migrating", [id, ranges @ ..]) => (SlotChange::Migrating(node_id(id)?), ranges),
         (b"node", [id, ranges @ ..]) => (SlotChange::Node(node_id(id)?), ranges),
-        _ => return Err("ERR expected IMPORTING id, MIGRATING id, NODE id or STABLE".to_owned()),
+        _ => {
+            return Err(CommandError::new(
+                "ERR expected IMPORTING id, MIGRATING id, NODE id or STABLE",
+            ));
+        }
     };
     Ok(ControlCommand::Cluster(ClusterCommand::SetSlots { slots: slots(ranges)?, change }))
 }
@@ -223,38 +235,40 @@ fn dead<'a>(
     node: &[u8],
     boot_id: &[u8],
     config_epoch: &[u8],
-) -> Result<ControlRequest<'a>, String> {
+) -> Result<ControlRequest<'a>, CommandError> {
     let node = node_id(node)?;
     let boot_id = match boot_id {
         b"" | b"-" => None,
-        digits => Some(BootId::from_ascii(digits).map_err(|error| format!("ERR {error}"))?),
+        digits => Some(
+            BootId::from_ascii(digits)
+                .map_err(|error| CommandError::text(format!("ERR {error}")))?,
+        ),
     };
     let config_epoch = number(config_epoch)?;
     Ok(ControlRequest::Order(ControlCommand::Dead { node, boot_id, config_epoch }))
 }
 
-fn external(address: &[u8], port: &[u8]) -> Result<ControlCommand, String> {
+fn external(address: &[u8], port: &[u8]) -> Result<ControlCommand, CommandError> {
     let address = String::from_utf8_lossy(address).into_owned();
     let port = u16::try_from(number(port)?).ok().filter(|port| *port > 0);
     match port.filter(|_| host_and_port(&address).is_some()) {
         Some(port) => Ok(ControlCommand::External { address, port }),
-        None => {
-            Err("ERR expected host:port followed by the node's local port, or - for none"
-                .to_owned())
-        }
+        None => Err(CommandError::new(
+            "ERR expected host:port followed by the node's local port, or - for none",
+        )),
     }
 }
 
-fn cluster(words: &[&[u8]]) -> Result<ControlCommand, String> {
+fn cluster(words: &[&[u8]]) -> Result<ControlCommand, CommandError> {
     if let Some(order) = migration::MigrationCommand::parse(words) {
-        return order.map(ControlCommand::Migration);
+        return order.map(ControlCommand::Migration).map_err(CommandError::text);
     }
     match parse_cluster(words) {
         Ok(command) => Ok(ControlCommand::Cluster(command)),
-        Err(ParseError::Unknown(name)) => {
-            Err(format!("ERR unknown subcommand '{name}' of CLUSTER on the control port"))
-        }
-        Err(error) => Err(error.to_string()),
+        Err(ParseError::Unknown(name)) => Err(CommandError::text(format!(
+            "ERR unknown subcommand '{name}' of CLUSTER on the control port"
+        ))),
+        Err(error) => Err(CommandError::text(error.to_string())),
     }
 }
 
@@ -264,7 +278,7 @@ mod tests {
 
     fn read(line: &str) -> Result<bool, String> {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        match parse(&words)? {
+        match parse(&words).map_err(|error| error.0)? {
             ControlRequest::Order(order) => Ok(order.changes_something()),
             said => Err(format!("{said:?}")),
         }

@@ -19,6 +19,7 @@ use holdfast_wire::slot::SlotSet;
 
 use super::job::{self, Channels, JobError, OWN_TIMEOUT};
 use crate::messages::migration::{DrainBatch, DrainRequest, KeyRequest};
+use crate::messages::reply::CommandError;
 use crate::net::peer::Peer;
 use crate::net::restore::{self, PackedKey};
 
@@ -26,7 +27,7 @@ use crate::net::restore::{self, PackedKey};
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts moving keys, unless a move is running already.
-pub(super) fn start(road: Channels, slots: SlotSet, target: NodeId) -> Result<(), String> {
+pub(super) fn start(road: Channels, slots: SlotSet, target: NodeId) -> Result<(), CommandError> {
     let shared = Arc::clone(&road.shared);
     if shared.resharding.is_moving.swap(true, Relaxed) {
         return Ok(());
@@ -42,7 +43,7 @@ pub(super) fn start(road: Channels, slots: SlotSet, target: NodeId) -> Result<()
     let thread = std::thread::Builder::new().name("move-keys".to_owned()).spawn(run);
     thread.map(drop).map_err(|error| {
         shared.resharding.is_moving.store(false, Relaxed);
-        format!("ERR failed to start moving keys: {error}")
+        CommandError::text(format!("ERR failed to start moving keys: {error}"))
     })
 }
 

@@ -19,6 +19,7 @@ use super::{job, successor};
 use crate::messages::bus::{FromBus, ToBus};
 use crate::messages::migration::progress::Job;
 use crate::messages::migration::{KeyRequest, MigrationCommand};
+use crate::messages::reply::CommandError;
 use crate::messages::shared::Shared;
 use crate::messages::{Outbox, ToCore, WriteReply};
 
@@ -117,7 +118,7 @@ impl Jobs {
     }
 
     /// `HOLDFAST MOVEKEYS`.
-    pub(crate) fn move_keys(&self, slots: SlotSet, target: NodeId) -> Result<(), String> {
+    pub(crate) fn move_keys(&self, slots: SlotSet, target: NodeId) -> Result<(), CommandError> {
         super::drain::start(self.road(), slots, target)
     }
 
@@ -154,14 +155,14 @@ impl Jobs {
         order: MigrationCommand,
         routing: &SlotMap,
         now_ms: u64,
-    ) -> Result<WriteReply, String> {
+    ) -> Result<WriteReply, CommandError> {
         // CLUSTER RESET HARD gives a new id.
         self.me = routing.my_id;
         match order {
             MigrationCommand::Start(parts) => self.start(parts, routing, now_ms)?,
             // An import can be cancelled only on its source.
             MigrationCommand::Cancel if self.exports().next().is_none() => {
-                return Err("ERR No migrations ongoing".to_owned());
+                return Err(CommandError::new("ERR No migrations ongoing"));
             }
             MigrationCommand::Cancel => {
                 for job in self.exports() {
@@ -186,47 +187,57 @@ impl Jobs {
         parts: Vec<(SlotSet, NodeId)>,
         routing: &SlotMap,
         now_ms: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), CommandError> {
         for (slots, target) in &parts {
             self.check(slots, *target, routing)?;
         }
         if self.exports().count() + parts.len() > RUNNING_MAX {
-            return Err(format!("ERR at most {RUNNING_MAX} slot migrations can run at a time"));
+            return Err(CommandError::text(format!(
+                "ERR at most {RUNNING_MAX} slot migrations can run at a time"
+            )));
         }
         for (slots, target) in parts {
-            self.begin(slots, target, now_ms, false)
-                .map_err(|error| format!("ERR failed to start a slot migration: {error}"))?;
+            self.begin(slots, target, now_ms, false).map_err(|error| {
+                CommandError::text(format!("ERR failed to start a slot migration: {error}"))
+            })?;
         }
         self.forget_old();
         Ok(())
     }
 
-    fn check(&self, slots: &SlotSet, target: NodeId, routing: &SlotMap) -> Result<(), String> {
+    fn check(
+        &self,
+        slots: &SlotSet,
+        target: NodeId,
+        routing: &SlotMap,
+    ) -> Result<(), CommandError> {
         if routing.my_primary.is_some() {
-            return Err("ERR Slot migration can only be used on primary nodes.".to_owned());
+            return Err(CommandError::new("ERR Slot migration can only be used on primary nodes."));
         }
         let Some(node) = routing.node(target) else {
-            return Err(format!("ERR unknown node {target}"));
+            return Err(CommandError::text(format!("ERR unknown node {target}")));
         };
         if target == self.me {
-            return Err("ERR the target of a slot migration is the node itself".to_owned());
+            return Err(CommandError::new("ERR the target of a slot migration is the node itself"));
         }
         if node.primary.is_some() {
-            return Err(format!("ERR node {target} is not a primary"));
+            return Err(CommandError::text(format!("ERR node {target} is not a primary")));
         }
         if node.failed {
-            return Err(format!("ERR node {target} is marked as failed"));
+            return Err(CommandError::text(format!("ERR node {target} is marked as failed")));
         }
         // Accept slots that the target already owns: an interrupted job moved them.
         let ours = routing.slots_of(self.me).union(&routing.slots_of(target));
         if let Some(foreign) = slots.difference(&ours).iter().next() {
-            return Err(format!("ERR slot {foreign} is not served by this node"));
+            return Err(CommandError::text(format!(
+                "ERR slot {foreign} is not served by this node"
+            )));
         }
         if let Some(job) = self.exports().find(|job| job.slots.intersects(slots)) {
-            return Err(format!(
+            return Err(CommandError::text(format!(
                 "ERR some of the slots are already being moved by migration {}",
                 job.name
-            ));
+            )));
         }
         Ok(())
     }

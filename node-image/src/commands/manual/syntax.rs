@@ -90,11 +90,22 @@ pub struct Argument {
 /// Parses a line of arguments. The error names the problem and the unparsed rest of the line.
 pub fn parse(line: &'static str) -> Result<Vec<Argument>, String> {
     let mut reader = Reader { rest: line, keys: 0 };
-    let arguments = reader.sequence()?;
+    let arguments = reader.sequence().map_err(|error| error.to_string())?;
     match reader.rest {
         "" => Ok(arguments),
         rest => Err(format!("nothing opens what closes at `{rest}`")),
     }
+}
+
+/// What is missing from a syntax line. The last field is the rest of the line.
+#[derive(Debug, thiserror::Error)]
+enum SyntaxError {
+    #[error("`{0}` before `{1}`")]
+    Delimiter(&'static str, &'static str),
+    #[error("an argument is missing before `{0}`")]
+    Argument(&'static str),
+    #[error("no number before `{0}`")]
+    Number(&'static str),
 }
 
 struct Reader {
@@ -117,9 +128,9 @@ impl Reader {
         rest.is_some()
     }
 
-    fn demand(&mut self, wanted: &str) -> Result<(), String> {
+    fn demand(&mut self, wanted: &'static str) -> Result<(), SyntaxError> {
         self.skip_spaces();
-        if self.take(wanted) { Ok(()) } else { Err(format!("`{wanted}` before `{}`", self.rest)) }
+        if self.take(wanted) { Ok(()) } else { Err(SyntaxError::Delimiter(wanted, self.rest)) }
     }
 
     /// The next word, which ends at whitespace or a syntax character.
@@ -137,7 +148,7 @@ impl Reader {
         word
     }
 
-    fn sequence(&mut self) -> Result<Vec<Argument>, String> {
+    fn sequence(&mut self) -> Result<Vec<Argument>, SyntaxError> {
         let mut arguments = Vec::new();
         loop {
             self.skip_spaces();
@@ -148,7 +159,7 @@ impl Reader {
         }
     }
 
-    fn argument(&mut self) -> Result<Argument, String> {
+    fn argument(&mut self) -> Result<Argument, SyntaxError> {
         let optional = self.take("[");
         let mut argument = self.required()?;
         if optional {
@@ -158,7 +169,7 @@ impl Reader {
         Ok(argument)
     }
 
-    fn required(&mut self) -> Result<Argument, String> {
+    fn required(&mut self) -> Result<Argument, SyntaxError> {
         let word = self.word();
         if is_token(word) && !word.contains(':') {
             self.skip_spaces_before_value();
@@ -172,7 +183,7 @@ impl Reader {
             return Ok(argument);
         }
         if word.is_empty() {
-            return Err(format!("an argument is missing before `{}`", self.rest));
+            return Err(SyntaxError::Argument(self.rest));
         }
         let (name, core) = word.rsplit_once(':').unwrap_or((word, ""));
         let argument = if core == "\"\"" {
@@ -206,7 +217,7 @@ impl Reader {
         }
     }
 
-    fn choices(&mut self) -> Result<Vec<Argument>, String> {
+    fn choices(&mut self) -> Result<Vec<Argument>, SyntaxError> {
         let mut parts = Vec::new();
         loop {
             self.skip_spaces();
@@ -219,7 +230,7 @@ impl Reader {
         }
     }
 
-    fn suffixes(&mut self, mut argument: Argument) -> Result<Argument, String> {
+    fn suffixes(&mut self, mut argument: Argument) -> Result<Argument, SyntaxError> {
         if argument.kind == Kind::Key {
             argument.key_spec = Some(self.keys);
             self.keys += 1;
@@ -231,7 +242,7 @@ impl Reader {
                 argument.deprecated_since = Some(self.version());
             } else if self.take("#") {
                 let place = self.word();
-                let wrong = || format!("no number before `{}`", self.rest);
+                let wrong = || SyntaxError::Number(self.rest);
                 argument.key_spec = Some(place.parse().map_err(|_| wrong())?);
             } else if self.take("+...") {
                 argument.multiple = true;

@@ -12,6 +12,25 @@ use std::path::Path;
 use holdfast_store::aof::batch::{BatchLine, LINE_BYTES_MAX, Note, START, StreamNames};
 use holdfast_store::aof::{Step, read_command};
 
+/// Why the content of an append-only file is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BatchError {
+    #[error("a batch has no replication id")]
+    NoId,
+    #[error("a batch is longer than its end offset allows")]
+    TooLong,
+    #[error("commands before this offset are not part of any batch")]
+    Unbatched,
+    #[error("a batch starts at replication offset {0}, but the previous one ends at {1}")]
+    Gap(u64, u64),
+    #[error("a batch ends inside a command")]
+    Incomplete,
+    #[error("an annotation is corrupt")]
+    Annotation,
+    #[error(transparent)]
+    Command(#[from] holdfast_store::aof::BadCommand),
+}
+
 /// Where the log of the files ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogEnd {
@@ -79,23 +98,17 @@ impl Chain {
     }
 
     /// Records a batch that covers `log_bytes` of the log.
-    pub fn on_batch(&mut self, line: &BatchLine, log_bytes: u64) -> Result<(), String> {
+    pub fn on_batch(&mut self, line: &BatchLine, log_bytes: u64) -> Result<(), BatchError> {
         let before = self.end.map(|end| end.names);
-        let names = line.names.or(before).ok_or("a batch has no replication id")?;
-        let begin = line
-            .end
-            .checked_sub(log_bytes)
-            .ok_or("a batch is longer than its end offset allows")?;
+        let names = line.names.or(before).ok_or(BatchError::NoId)?;
+        let begin = line.end.checked_sub(log_bytes).ok_or(BatchError::TooLong)?;
         let is_new = before.is_none_or(|before| before.id != names.id);
         if self.has_foreign_commands && !is_new {
-            return Err("commands before this offset are not part of any batch".into());
+            return Err(BatchError::Unbatched);
         }
         if let Some(end) = self.end.filter(|end| end.offset != begin && !self.has_foreign_commands)
         {
-            return Err(format!(
-                "a batch starts at replication offset {begin}, but the previous one ends at {}",
-                end.offset
-            ));
+            return Err(BatchError::Gap(begin, end.offset));
         }
         self.has_foreign_commands = false;
         self.end = Some(LogEnd { names, offset: line.end, is_orderly: line.is_last });
@@ -148,22 +161,22 @@ impl Running {
 }
 
 /// The log of a whole batch, with the offset where it begins.
-pub(crate) fn decode(line: &BatchLine, batch: &[u8]) -> Result<(u64, Vec<u8>), String> {
+pub(crate) fn decode(line: &BatchLine, batch: &[u8]) -> Result<(u64, Vec<u8>), BatchError> {
     let log = Vec::with_capacity(line.bytes);
     let mut running = Running { line: *line, until: 0, log, passed: 0, skips: false };
     let mut rest = batch;
     while !rest.is_empty() {
-        let (bytes, is_command) = match read_command(rest).map_err(|error| error.to_string())? {
+        let (bytes, is_command) = match read_command(rest)? {
             Step::Command(_, bytes) => (bytes, true),
             Step::Annotation(bytes) => (bytes, false),
-            Step::Incomplete => return Err("a batch ends inside a command".to_owned()),
+            Step::Incomplete => return Err(BatchError::Incomplete),
         };
         let (raw, behind) = rest.split_at(bytes);
         running.note(raw, is_command);
         rest = behind;
     }
     let begin = line.end.checked_sub(running.log.len() as u64);
-    Ok((begin.ok_or("a batch is longer than its end offset allows")?, running.log))
+    Ok((begin.ok_or(BatchError::TooLong)?, running.log))
 }
 
 /// The result of parsing bytes that begin with [`START`].
@@ -197,10 +210,10 @@ pub(crate) fn find(bytes: &[u8]) -> Found {
 }
 
 /// Rejects an annotation with NUL bytes. Real ones are text, so this is a lost page.
-pub(super) fn believe(bytes: &[u8]) -> impl Fn(Step) -> Result<Step, String> {
+pub(super) fn believe(bytes: &[u8]) -> impl Fn(Step) -> Result<Step, BatchError> {
     move |step| match step {
         Step::Annotation(length) if bytes.iter().take(length).any(|byte| *byte == 0) => {
-            Err("an annotation is corrupt".to_owned())
+            Err(BatchError::Annotation)
         }
         step => Ok(step),
     }

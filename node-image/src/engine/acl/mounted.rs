@@ -210,7 +210,7 @@ pub fn watch(
 }
 
 /// Converts a file's text into a change. An error is logged, and nothing changes.
-type Reading = Box<dyn FnMut(&str) -> Result<FileChange, String> + Send>;
+type Reading = Box<dyn FnMut(&str) -> std::io::Result<FileChange> + Send>;
 
 fn plain(change: fn(String) -> FileChange) -> Reading {
     Box::new(move |text| Ok(change(text.to_owned())))
@@ -219,8 +219,8 @@ fn plain(change: fn(String) -> FileChange) -> Reading {
 /// Rereads the whole configuration.
 fn whole_config(args: Vec<String>, commands: &'static CommandTable) -> Reading {
     Box::new(move |text| {
-        let config = file::read(&args, &|name| commands.for_rename(name))
-            .map_err(|error| error.to_string())?;
+        let config =
+            file::read(&args, &|name| commands.for_rename(name)).map_err(std::io::Error::other)?;
         Ok(FileChange::Config(revision_of(text).to_owned(), Box::new(config)))
     })
 }
@@ -246,7 +246,7 @@ impl Watched {
                         Some(change)
                     }
                     // A file that it refers to may not exist yet, so the next poll retries.
-                    Err(trouble) => self.tell(trouble),
+                    Err(trouble) => self.tell(trouble.to_string()),
                 }
             }
             Err(error) if error.kind() == ErrorKind::NotFound && self.text.is_none() => None,

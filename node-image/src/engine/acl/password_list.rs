@@ -140,9 +140,9 @@ pub(super) fn read_list(path: &Path) -> std::io::Result<String> {
 }
 
 /// Converts the result of [`read_list`].
-pub(super) fn change(text: &str) -> Result<FileChange, String> {
+pub(super) fn change(text: &str) -> std::io::Result<FileChange> {
     let (fault, json) = text.split_once('\n').unwrap_or_default();
-    let list = serde_json::from_str(json).map_err(|error| error.to_string())?;
+    let list = serde_json::from_str(json)?;
     Ok(FileChange::Passwords(Box::new(list), fault.to_owned()))
 }
 

@@ -90,7 +90,7 @@ pub(crate) fn feed(core: &mut Core, client: ClientId, bytes: &[u8]) -> Result<()
 }
 
 /// Admits clients.
-pub(crate) fn end(core: &mut Core) -> Result<(), String> {
+pub(crate) fn end(core: &mut Core) -> Result<(), reconfigure::SetError> {
     if core.config.yes(Name::HoldfastBootstrap) {
         reconfigure::set_as_one(core, &[(Name::HoldfastBootstrap, "no".to_owned())])?;
         core.migrations.bootstrap = None;

@@ -52,6 +52,17 @@ const LARGE_BYTES: usize = 16 << 10;
 /// Steps of the snapshot scan between two checks of the clock.
 const STEPS: usize = 32;
 
+/// Why an export cannot begin.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExportError {
+    #[error("this node became a replica")]
+    Demoted,
+    #[error("this node no longer owns the slots")]
+    NotOwner,
+    #[error("{}", crate::config::SLOTS_ARE_FIXED)]
+    Standalone,
+}
+
 /// One slot export.
 #[derive(Debug)]
 struct Export {
@@ -251,16 +262,16 @@ pub(super) fn begin(
     slots: SlotSet,
     feed: Sender<ExportChunk>,
     flow: Arc<Flow>,
-) -> Result<(u64, Limits), String> {
+) -> Result<(u64, Limits), ExportError> {
     if core.replication.is_replica() {
-        return Err("this node became a replica".to_owned());
+        return Err(ExportError::Demoted);
     }
     if core.standalone.is_on() {
-        return Err(crate::config::SLOTS_ARE_FIXED.to_owned());
+        return Err(ExportError::Standalone);
     }
     let me = core.routing.my_id;
     if slots.iter().any(|slot| core.routing.owner(slot).is_none_or(|owner| owner.id != me)) {
-        return Err("this node no longer owns the slots".to_owned());
+        return Err(ExportError::NotOwner);
     }
     core.end_unit();
     let keys = slots.iter().map(|slot| core.store.slot_len(slot) as u64).sum();

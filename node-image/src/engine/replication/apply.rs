@@ -5,9 +5,10 @@ use super::refusal;
 use crate::engine::core::Core;
 use crate::engine::dispatch::Stream;
 use crate::engine::persistence::is_inside_transaction;
+use crate::messages::reply::CommandError;
 
 /// Applies every complete request received so far.
-pub(super) fn apply(core: &mut Core) -> Result<(), String> {
+pub(super) fn apply(core: &mut Core) -> Result<(), CommandError> {
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     let input = std::mem::take(&mut following.input);
     let mut parser = std::mem::take(&mut following.parser);
@@ -22,7 +23,6 @@ pub(super) fn apply(core: &mut Core) -> Result<(), String> {
             refusal::of_request(core, args, &error, is_torn)
         })
     });
-    let result = result.map_err(|error| error.as_str().trim_start_matches("ERR ").to_owned());
     let Some(following) = &mut core.replication.following else { return result };
     following.input = input;
     following.parser = parser;

@@ -15,9 +15,30 @@ use crate::config::secrets::peer_password;
 use crate::engine::core::Core;
 use crate::engine::durability;
 use crate::engine::standalone::reports;
+use crate::messages::reply::CommandError;
 
 /// Maximum length of a handshake reply.
 const LINE_BYTES_MAX: usize = 64 << 10;
+
+/// Why a replica drops the link to its primary.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("the primary's reply is too long")]
+    LongReply,
+    #[error("unexpected reply to PING from the primary: '{0}'")]
+    Ping(String),
+    #[error("Unable to AUTH to PRIMARY: {0}")]
+    Auth(String),
+    #[error("unexpected reply to PSYNC from the primary: '{0}'")]
+    Psync(String),
+    #[error("unexpected reply from the primary: '{0}'")]
+    FullResync(String),
+    /// The snapshot was refused. The text includes the delay until the next attempt.
+    #[error("{0}")]
+    Snapshot(String),
+    #[error("{}", .0.as_str().trim_start_matches("ERR "))]
+    Stream(CommandError),
+}
 
 #[derive(Debug)]
 pub(super) struct HandshakeStep {
@@ -82,12 +103,12 @@ pub(super) fn greetings(core: &Core) -> VecDeque<HandshakeStep> {
 }
 
 /// Processes the reply lines of the handshake and PSYNC.
-pub(super) fn answers(core: &mut Core) -> Result<(), String> {
+pub(super) fn answers(core: &mut Core) -> Result<(), LinkError> {
     loop {
         let Some(following) = &mut core.replication.following else { return Ok(()) };
         let Some(end) = following.input.iter().position(|byte| *byte == b'\n') else {
             let hopeless = following.input.len() > LINE_BYTES_MAX;
-            return if hopeless { Err("the primary's reply is too long".into()) } else { Ok(()) };
+            return if hopeless { Err(LinkError::LongReply) } else { Ok(()) };
         };
         let line: Vec<u8> = following.input.drain(..=end).collect();
         let line = line.trim_ascii_end();
@@ -108,7 +129,7 @@ pub(super) fn answers(core: &mut Core) -> Result<(), String> {
     }
 }
 
-fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
+fn greeted(core: &mut Core, line: &[u8]) -> Result<(), LinkError> {
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     let Stage::Greeting { left } = &mut following.stage else { return Ok(()) };
     let kind = left.pop_front().map(|greeting| greeting.kind);
@@ -123,13 +144,13 @@ fn greeted(core: &mut Core, line: &[u8]) -> Result<(), String> {
             let fine =
                 [&b"+"[..], b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-MISCONF"];
             if !fine.iter().any(|start| line.starts_with(start)) {
-                return Err(format!("unexpected reply to PING from the primary: '{text}'"));
+                return Err(LinkError::Ping(text.to_string()));
             }
         }
         Some(kind @ (StepKind::Auth | StepKind::PeerAuth)) if line.starts_with(b"-") => {
             let second = peer_password(&core.config, core.now_ms);
             let second = second.filter(|_| kind == StepKind::Auth);
-            let password = second.ok_or_else(|| format!("Unable to AUTH to PRIMARY: {text}"))?;
+            let password = second.ok_or_else(|| LinkError::Auth(text.to_string()))?;
             let request = encode(&["AUTH", &password]);
             left.push_front(HandshakeStep { request, kind: StepKind::PeerAuth });
         }
@@ -174,7 +195,7 @@ fn ask(core: &mut Core) {
     send(core, encode(&words));
 }
 
-fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
+fn answered(core: &mut Core, line: &[u8]) -> Result<(), LinkError> {
     let goes_on = [&b"+FULLRESYNC"[..], b"+CONTINUE"].iter().any(|word| line.starts_with(word));
     if goes_on || failover::says_that_it_is_primary(line) {
         failover::done(core);
@@ -190,10 +211,7 @@ fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
             // Leave room for the offset to grow without overflowing.
             let offset = offset.filter(|offset| i64::try_from(*offset).is_ok());
             let (Some(id), Some(offset)) = (id, offset) else {
-                return Err(format!(
-                    "unexpected reply from the primary: '{}'",
-                    line.escape_ascii()
-                ));
+                return Err(LinkError::FullResync(line.escape_ascii().to_string()));
             };
             let may_begin = core.durability.commit.begin_full_sync();
             durability::advance(core);
@@ -224,6 +242,6 @@ fn answered(core: &mut Core, line: &[u8]) -> Result<(), String> {
             begin_stream(core);
             Ok(())
         }
-        _ => Err(format!("unexpected reply to PSYNC from the primary: '{}'", line.escape_ascii())),
+        _ => Err(LinkError::Psync(line.escape_ascii().to_string())),
     }
 }

@@ -21,7 +21,7 @@ use mio::{Interest, Token};
 
 use super::ack::{self, Acks};
 use super::apply::apply;
-use super::handshake::{HandshakeStep, answers, greetings};
+use super::handshake::{HandshakeStep, LinkError, answers, greetings};
 use super::history::StreamId;
 use super::receive::{Receive, memory_limit};
 use super::refusal::{Backoff, back_off};
@@ -383,7 +383,7 @@ pub fn read_some(core: &mut Core) {
         // Apply what arrived during the pause, then read again: the stream may have ended.
         match take(core, b"") {
             Ok(()) => core.replication.following.iter_mut().for_each(|link| link.more = true),
-            Err(why) => fail(core, &why),
+            Err(why) => fail(core, &why.to_string()),
         }
         core.end_unit();
     }
@@ -412,7 +412,7 @@ pub(super) fn read(core: &mut Core, budget: Duration, bytes_max: usize) {
                 core.shared.stats.repl_input_bytes.add(count as u64);
                 let bytes = scratch.get(..count).unwrap_or_default();
                 if let Err(why) = take(core, bytes) {
-                    return fail(core, &why);
+                    return fail(core, &why.to_string());
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
@@ -424,11 +424,12 @@ pub(super) fn read(core: &mut Core, budget: Duration, bytes_max: usize) {
 }
 
 /// Processes bytes from the link according to the current stage.
-pub(super) fn take(core: &mut Core, bytes: &[u8]) -> Result<(), String> {
+pub(super) fn take(core: &mut Core, bytes: &[u8]) -> Result<(), LinkError> {
     let now_ms = core.now_ms;
     let Some(following) = &mut core.replication.following else { return Ok(()) };
     if let Stage::Receiving { receive, .. } = &mut following.stage {
-        return match receive.take(bytes, now_ms).map_err(|why| back_off(core, &why))? {
+        let taken = receive.take(bytes, now_ms);
+        return match taken.map_err(|why| LinkError::Snapshot(back_off(core, &why)))? {
             None => Ok(()),
             Some(behind) => {
                 exchange(core);
@@ -441,7 +442,7 @@ pub(super) fn take(core: &mut Core, bytes: &[u8]) -> Result<(), String> {
         return answers(core);
     }
     following.paused = !following.ends && core.pauses.is_asked_for(now_ms);
-    if following.paused { Ok(()) } else { apply(core) }
+    if following.paused { Ok(()) } else { apply(core).map_err(LinkError::Stream) }
 }
 
 pub(super) fn begin_stream(core: &mut Core) {

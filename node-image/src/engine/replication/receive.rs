@@ -22,6 +22,28 @@ const MARK_BYTES: usize = 40;
 /// Maximum length of the header line.
 const HEADER_BYTES_MAX: usize = 64;
 
+/// Why the primary's snapshot is refused.
+#[derive(Debug, thiserror::Error)]
+enum SnapshotError {
+    #[error("the snapshot has no header")]
+    NoHeader,
+    #[error("expected a snapshot, received '{0}'")]
+    BadHeader(String),
+    #[error("the snapshot's EOF mark is invalid")]
+    InvalidMark,
+    #[error("the snapshot does not end with its EOF mark")]
+    MissingMark,
+    #[error("received data after the end of the snapshot")]
+    Trailing,
+    #[error("the snapshot contains database {0}, which this node does not have; check `databases`")]
+    Database(usize),
+    #[error(transparent)]
+    Rdb(#[from] holdfast_store::rdb::RdbError),
+    /// A function library does not load.
+    #[error("{0}")]
+    Library(String),
+}
+
 #[derive(Debug)]
 enum State {
     Header,
@@ -77,6 +99,10 @@ impl Receive {
 
     /// Consumes bytes from the link. Once the snapshot is complete, returns the bytes after it.
     pub fn take(&mut self, bytes: &[u8], now_ms: i64) -> Result<Option<Vec<u8>>, String> {
+        self.advance(bytes, now_ms).map_err(|error| error.to_string())
+    }
+
+    fn advance(&mut self, bytes: &[u8], now_ms: i64) -> Result<Option<Vec<u8>>, SnapshotError> {
         match self.state {
             State::Body { .. } => self.body(bytes, now_ms),
             State::Header => {
@@ -91,34 +117,34 @@ impl Receive {
                 self.buffer.extend_from_slice(bytes);
                 self.mark()
             }
-            State::Done => Err("received data after the end of the snapshot".into()),
+            State::Done => Err(SnapshotError::Trailing),
         }
     }
 
     /// True once the header line has been parsed.
-    fn header(&mut self) -> Result<bool, String> {
+    fn header(&mut self) -> Result<bool, SnapshotError> {
         // A primary that prepares the snapshot sends empty lines meanwhile.
         let empty = self.buffer.iter().take_while(|byte| **byte == b'\n').count();
         self.buffer.drain(..empty);
         let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') else {
             let hopeless = self.buffer.len() > HEADER_BYTES_MAX;
-            return if hopeless { Err("the snapshot has no header".into()) } else { Ok(false) };
+            return if hopeless { Err(SnapshotError::NoHeader) } else { Ok(false) };
         };
         let line: Vec<u8> = self.buffer.drain(..=end).collect();
         let line = line.trim_ascii_end();
         let end = if let Some(mark) = line.strip_prefix(b"$EOF:") {
-            End::Mark(mark.try_into().map_err(|_| "the snapshot's EOF mark is invalid")?)
+            End::Mark(mark.try_into().map_err(|_| SnapshotError::InvalidMark)?)
         } else {
             let digits = line.strip_prefix(b"$").and_then(|d| std::str::from_utf8(d).ok());
             let length = digits.and_then(|digits| digits.parse().ok());
             let text = line.escape_ascii();
-            End::Length(length.ok_or_else(|| format!("expected a snapshot, received '{text}'"))?)
+            End::Length(length.ok_or_else(|| SnapshotError::BadHeader(text.to_string()))?)
         };
         self.state = State::Body { end };
         Ok(true)
     }
 
-    fn body(&mut self, bytes: &[u8], now_ms: i64) -> Result<Option<Vec<u8>>, String> {
+    fn body(&mut self, bytes: &[u8], now_ms: i64) -> Result<Option<Vec<u8>>, SnapshotError> {
         let State::Body { end } = &mut self.state else { return Ok(None) };
         let mut behind: &[u8] = &[];
         let mut bytes = bytes;
@@ -129,7 +155,7 @@ impl Receive {
         }
         let end = *end;
         self.reader.feed(bytes);
-        while let Some(item) = self.reader.next_item().map_err(|error| error.to_string())? {
+        while let Some(item) = self.reader.next_item()? {
             self.item(item, now_ms)?;
         }
         match end {
@@ -139,7 +165,7 @@ impl Receive {
                 self.mark()
             }
             End::Length(0) => {
-                self.reader.finish().map_err(|error| error.to_string())?;
+                self.reader.finish()?;
                 self.done()?;
                 Ok(Some(behind.to_vec()))
             }
@@ -147,26 +173,27 @@ impl Receive {
         }
     }
 
-    fn mark(&mut self) -> Result<Option<Vec<u8>>, String> {
+    fn mark(&mut self) -> Result<Option<Vec<u8>>, SnapshotError> {
         let State::Mark(mark) = self.state else { return Ok(None) };
         if self.buffer.len() < MARK_BYTES {
             return Ok(None);
         }
         let behind = self.buffer.split_off(MARK_BYTES);
         if self.buffer != mark {
-            return Err("the snapshot does not end with its EOF mark".into());
+            return Err(SnapshotError::MissingMark);
         }
         self.done()?;
         Ok(Some(behind))
     }
 
-    fn done(&mut self) -> Result<(), String> {
-        self.functions = Functions::received(&self.config, &self.libraries)?;
+    fn done(&mut self) -> Result<(), SnapshotError> {
+        self.functions =
+            Functions::received(&self.config, &self.libraries).map_err(SnapshotError::Library)?;
         self.state = State::Done;
         Ok(())
     }
 
-    fn item(&mut self, item: Item, now_ms: i64) -> Result<(), String> {
+    fn item(&mut self, item: Item, now_ms: i64) -> Result<(), SnapshotError> {
         match item {
             Item::Entry { db, key, value, expires_at_ms, usage } => {
                 let db = db as usize;
@@ -175,10 +202,7 @@ impl Receive {
                 if is_missing && db < STANDALONE_DATABASES_MAX && may_grow() {
                     self.store.grow(db + 1);
                 } else if is_missing {
-                    return Err(format!(
-                        "the snapshot contains database {db}, which this node does not have; \
-                         check `databases`"
-                    ));
+                    return Err(SnapshotError::Database(db));
                 }
                 let expiry_ms = expires_at_ms.map(|at| i64::try_from(at).unwrap_or(i64::MAX));
                 self.store.insert(db, &key, value, expiry_ms, now_ms);

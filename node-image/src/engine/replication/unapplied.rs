@@ -21,7 +21,7 @@ pub fn take_rest(core: &mut Core) {
     following.ends = true;
     match take(core, b"") {
         Ok(()) => read(core, BUDGET, BYTES_MAX),
-        Err(why) => fail(core, &why),
+        Err(why) => fail(core, &why.to_string()),
     }
     core.end_unit();
 }
