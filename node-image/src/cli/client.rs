@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_wire::resp::request::{ProtocolError, encode, split_words};
-use holdfast_wire::resp::value::{Parser, Value};
+use holdfast_wire::resp::{Client, Value};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::base::reply_text;
@@ -183,37 +183,27 @@ fn print(reply: &Value, as_json: bool) -> io::Result<()> {
 trait Transport: Read + Write {}
 impl<T: Read + Write> Transport for T {}
 
-struct Connection {
-    transport: Box<dyn Transport>,
-    parser: Parser,
-    unread: Vec<u8>,
-}
+struct Connection(Client<Box<dyn Transport>>);
 
 impl Connection {
     fn reply(&mut self, at: &str) -> Result<Value, CliError> {
         let broken = |error| CliError::Broken(at.to_owned(), error);
-        let mut piece = vec![0; 256 * 1024];
         loop {
-            let next = self.parser.next(&self.unread);
-            if let Some((value, used)) =
-                next.map_err(|error| CliError::Protocol(at.to_owned(), error))?
-            {
-                self.unread.drain(..used);
+            let next = self.0.buffered_reply();
+            if let Some(value) = next.map_err(|error| CliError::Protocol(at.to_owned(), error))? {
                 return Ok(value);
             }
-            if self.unread.len() > REPLY_BYTES_MAX {
+            if self.0.unread().len() > REPLY_BYTES_MAX {
                 return Err(CliError::TooLarge(at.to_owned()));
             }
-            match self.transport.read(&mut piece).map_err(broken)? {
-                0 => return Err(broken(io::ErrorKind::UnexpectedEof.into())),
-                read => self.unread.extend_from_slice(piece.get(..read).unwrap_or_default()),
+            if self.0.fill().map_err(broken)? == 0 {
+                return Err(broken(io::ErrorKind::UnexpectedEof.into()));
             }
         }
     }
 
     fn ask(&mut self, at: &str, words: &[Vec<u8>]) -> Result<Value, CliError> {
-        let sent = self.transport.write_all(&encode(words)).and_then(|()| self.transport.flush());
-        sent.map_err(|error| CliError::Broken(at.to_owned(), error))?;
+        self.0.send(&encode(words)).map_err(|error| CliError::Broken(at.to_owned(), error))?;
         self.reply(at)
     }
 }
@@ -330,7 +320,7 @@ impl Nodes {
                 Box::new(StreamOwned::new(session, socket))
             }
         };
-        let mut connection = Connection { transport, parser: Parser::default(), unread: vec![] };
+        let mut connection = Connection(Client::new(transport, 256 * 1024));
         if !self.password.is_empty() {
             let words = [b"AUTH".to_vec(), self.password.clone().into_bytes()];
             if let Value::Error(text) = connection.ask(at, &words)? {

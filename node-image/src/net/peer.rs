@@ -2,14 +2,13 @@
 //!
 //! Connecting, sending and receiving all have timeouts.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::encode_into;
-use holdfast_wire::resp::value::Parser;
+use holdfast_wire::resp::{Client, Value};
 use rustls::{ClientConnection, StreamOwned};
 
 use super::tls::{Contexts, server_name};
@@ -59,17 +58,17 @@ impl Stream {
     }
 
     /// `name`: the host name that the other node announced, or the host given in the command.
-    fn secured(socket: TcpStream, contexts: &Contexts, name: &str) -> Result<Self, String> {
-        let ip = socket.peer_addr().map_err(|error| error.to_string())?.ip();
+    fn secured(socket: TcpStream, contexts: &Contexts, name: &str) -> io::Result<Self> {
+        let ip = socket.peer_addr()?.ip();
         let config = Arc::clone(&contexts.client);
         let session = ClientConnection::new(config, server_name(name, ip));
-        let session = session.map_err(|error| error.to_string())?;
+        let session = session.map_err(io::Error::other)?;
         Ok(Self::Secured(Box::new(StreamOwned::new(session, socket))))
     }
 }
 
 impl Read for Stream {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.read(buffer),
             Self::Secured(secured) => secured.read(buffer),
@@ -78,14 +77,14 @@ impl Read for Stream {
 }
 
 impl Write for Stream {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.write(bytes),
             Self::Secured(secured) => secured.write(bytes),
         }
     }
 
-    fn flush(&mut self) -> std::io::Result<()> {
+    fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.flush(),
             Self::Secured(secured) => secured.flush(),
@@ -95,9 +94,7 @@ impl Write for Stream {
 
 /// One connection.
 pub(crate) struct Peer {
-    stream: Stream,
-    parser: Parser,
-    inbox: Vec<u8>,
+    client: Client<Stream>,
     patience: Duration,
     db: Option<usize>,
 }
@@ -112,23 +109,24 @@ impl Peer {
         credentials: &Credentials,
         patience: Duration,
     ) -> Result<Self, PeerError> {
-        let failed =
-            |reason: String| PeerError::Connect { address: format!("{host}:{port}"), reason };
+        let failed = |error: io::Error| PeerError::Connect {
+            address: format!("{host}:{port}"),
+            reason: error.to_string(),
+        };
         let address = address_of(host, port).map_err(failed)?;
         let stream = TcpStream::connect_timeout(&address, patience)
             .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
-            .map_err(|error| failed(error.to_string()))?;
+            .map_err(failed)?;
         let stream = match contexts {
             None => Stream::Plain(stream),
             Some(contexts) => {
                 // The handshake happens within the first request.
                 let timed = stream.set_read_timeout(Some(patience));
-                timed.map_err(|error| failed(error.to_string()))?;
+                timed.map_err(failed)?;
                 Stream::secured(stream, contexts, name).map_err(failed)?
             }
         };
-        let (parser, inbox) = (Parser::default(), Vec::new());
-        let mut peer = Self { stream, parser, inbox, patience, db: None };
+        let mut peer = Self { client: Client::new(stream, 16 * 1024), patience, db: None };
         peer.authenticate(credentials)?;
         Ok(peer)
     }
@@ -176,9 +174,9 @@ impl Peer {
 
     /// Sends requests that are already encoded; as many [`Peer::answer`]s follow.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), PeerError> {
-        let broken = |error: std::io::Error| PeerError::Broken(error.to_string());
-        self.stream.socket().set_write_timeout(Some(self.patience)).map_err(broken)?;
-        self.stream.write_all(bytes).and_then(|()| self.stream.flush()).map_err(broken)
+        let broken = |error: io::Error| PeerError::Broken(error.to_string());
+        self.client.stream().socket().set_write_timeout(Some(self.patience)).map_err(broken)?;
+        self.client.send(bytes).map_err(broken)
     }
 
     /// The next answer, error replies included.
@@ -191,11 +189,8 @@ impl Peer {
     pub(crate) fn answer_until(&mut self, until: Instant) -> Result<Option<Value>, PeerError> {
         let broken = |reason: &str| PeerError::Broken(reason.to_owned());
         loop {
-            match self.parser.next(&self.inbox) {
-                Ok(Some((value, used))) => {
-                    self.inbox.drain(..used.min(self.inbox.len()));
-                    return Ok(Some(value));
-                }
+            match self.client.buffered_reply() {
+                Ok(Some(value)) => return Ok(Some(value)),
                 Ok(None) => {}
                 Err(error) => return Err(PeerError::Broken(error.to_string())),
             }
@@ -203,15 +198,14 @@ impl Peer {
             if left.is_zero() {
                 return Ok(None);
             }
-            let mut chunk = [0; 16 * 1024];
-            let read = self.stream.socket().set_read_timeout(Some(left));
-            match read.and_then(|()| self.stream.read(&mut chunk)) {
+            let read = self.client.stream().socket().set_read_timeout(Some(left));
+            match read.and_then(|()| self.client.fill()) {
                 Ok(0) => return Err(broken("the connection was closed")),
-                Ok(n) => self.inbox.extend(chunk.iter().take(n)),
+                Ok(_) => {}
                 Err(error) => match error.kind() {
-                    std::io::ErrorKind::Interrupted
-                    | std::io::ErrorKind::WouldBlock
-                    | std::io::ErrorKind::TimedOut => {}
+                    io::ErrorKind::Interrupted
+                    | io::ErrorKind::WouldBlock
+                    | io::ErrorKind::TimedOut => {}
                     _ => return Err(broken(&error.to_string())),
                 },
             }
@@ -224,12 +218,12 @@ pub(crate) fn is_disabled(error: &str) -> bool {
     error.starts_with("NOPERM") || error.starts_with("ERR unknown")
 }
 
-fn address_of(host: &str, port: u16) -> Result<SocketAddr, String> {
+fn address_of(host: &str, port: u16) -> io::Result<SocketAddr> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, port));
     }
-    let mut found = (host, port).to_socket_addrs().map_err(|error| error.to_string())?;
-    found.next().ok_or_else(|| "the host name does not resolve".to_owned())
+    let mut found = (host, port).to_socket_addrs()?;
+    found.next().ok_or_else(|| io::Error::other("the host name does not resolve"))
 }
 
 /// Where keys go: host, port and credentials.

@@ -1,6 +1,6 @@
 //! Wire formats (RESP and the cluster bus) and shared types: node ids, slots and slot sets.
 //!
-//! No I/O and no clock.
+//! No sockets, no files and no clock.
 
 #[deny(clippy::indexing_slicing)]
 pub mod backup_agent;

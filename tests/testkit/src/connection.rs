@@ -1,21 +1,17 @@
 //! A blocking RESP connection. It follows no redirects and never retries.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use holdfast_wire::resp::request::encode;
-use holdfast_wire::resp::value::{Parser, Value};
+use holdfast_wire::resp::{Client, Value};
 
 use crate::TIMEOUT;
 
 /// One connection. After an I/O error, the outcome of the request is unknown.
 pub struct Connection {
-    reader: BufReader<TcpStream>,
-    parser: Parser,
-    inbox: Vec<u8>,
-    /// Bytes at the start of `inbox` that are already parsed.
-    parsed: usize,
+    client: Client<TcpStream>,
 }
 
 impl Connection {
@@ -34,23 +30,22 @@ impl Connection {
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(timeout))?;
         socket.set_write_timeout(Some(timeout))?;
-        let reader = BufReader::with_capacity(256 * 1024, socket);
-        Ok(Self { reader, parser: Parser::default(), inbox: Vec::new(), parsed: 0 })
+        Ok(Self { client: Client::new(socket, 256 * 1024) })
     }
 
     /// The socket.
     pub fn socket(&self) -> &TcpStream {
-        self.reader.get_ref()
+        self.client.stream()
     }
 
     /// Whether bytes have been received that no call has returned yet.
     pub fn has_buffered(&self) -> bool {
-        self.parsed < self.inbox.len()
+        !self.client.unread().is_empty()
     }
 
     /// Sends bytes as they are.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.socket().write_all(bytes)
+        self.client.send(bytes)
     }
 
     /// Sends a command without waiting for its reply.
@@ -60,21 +55,7 @@ impl Connection {
 
     /// The next reply.
     pub fn receive(&mut self) -> io::Result<Value> {
-        loop {
-            let next = self.parser.next(&self.inbox[self.parsed..]).map_err(io::Error::other)?;
-            if let Some((value, used)) = next {
-                self.parsed += used;
-                return Ok(value);
-            }
-            self.inbox.drain(..std::mem::take(&mut self.parsed));
-            let chunk = self.reader.fill_buf()?;
-            let count = chunk.len();
-            if count == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            self.inbox.extend_from_slice(chunk);
-            self.reader.consume(count);
-        }
+        self.client.receive()
     }
 
     /// Sends a command and returns its reply.

@@ -1,13 +1,12 @@
 //! A RESP connection that can also be polled, and read as raw bytes after PSYNC.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use holdfast_wire::resp::Value;
 use holdfast_wire::resp::request::{LINE_BYTES_MAX, encode};
-use holdfast_wire::resp::value::Parser;
+use holdfast_wire::resp::{Client, Value};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -32,7 +31,7 @@ impl Sockets {
     pub(crate) fn add(&self, connection: &Connection) {
         let mut all = lock(&self.0);
         all.retain(|socket| socket.strong_count() > 0);
-        all.push(Arc::downgrade(&connection.socket));
+        all.push(Arc::downgrade(&connection.client.stream().socket));
     }
 
     pub(crate) fn disconnect(&self) {
@@ -47,13 +46,27 @@ pub(crate) struct Connection {
     pub(crate) address: String,
     /// The reason of this connection's errors.
     reason: Reason,
+    client: Client<SharedStream>,
+}
+
+/// The stream that a connection shares with its keepalive thread.
+struct SharedStream {
     socket: Arc<TcpStream>,
     wire: Arc<Mutex<Wire>>,
-    parser: Parser,
-    /// `buffer[start..end]` is unread.
-    buffer: Vec<u8>,
-    start: usize,
-    end: usize,
+    /// Whether the next read may block.
+    may_wait: bool,
+}
+
+impl Read for SharedStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // The lock also keeps a keepalive from meeting a socket that does not block.
+        let transport = &mut lock(&self.wire).transport;
+        if self.may_wait {
+            return transport.read(buffer);
+        }
+        let result = self.socket.set_nonblocking(true).and_then(|()| transport.read(buffer));
+        self.socket.set_nonblocking(false).and(result)
+    }
 }
 
 pub(crate) fn text(value: &Value) -> String {
@@ -91,16 +104,17 @@ impl Connection {
     ) -> Result<Self> {
         let (socket, transport) = connect(address, tls, timeout)
             .map_err(|error| reason.error(format!("failed to connect to {address}: {error}")))?;
-        let (address, parser, buffer) = (address.to_owned(), Parser::default(), Vec::new());
         let (socket, wire) = (Arc::new(socket), Arc::new(Mutex::new(Wire::new(transport))));
-        let connection = Self { address, reason, socket, wire, parser, buffer, start: 0, end: 0 };
+        let client = Client::new(SharedStream { socket, wire, may_wait: true }, READ_BYTES);
+        let connection = Self { address: address.to_owned(), reason, client };
         connection.set_timeout(timeout)?;
         Ok(connection)
     }
 
     pub(crate) fn set_timeout(&self, timeout: Duration) -> Result {
-        let set = self.socket.set_read_timeout(Some(timeout));
-        set.and(self.socket.set_write_timeout(Some(timeout))).map_err(|error| self.error(error))
+        let socket = &self.client.stream().socket;
+        let set = socket.set_read_timeout(Some(timeout));
+        set.and(socket.set_write_timeout(Some(timeout))).map_err(|error| self.error(error))
     }
 
     pub(crate) fn error(&self, why: impl std::fmt::Display) -> Error {
@@ -109,12 +123,12 @@ impl Connection {
 
     /// Sends this request whenever the connection is idle, and discards its replies.
     pub(crate) fn keep_alive(&self, request: &[&str]) -> Result {
-        keepalive::start(&self.wire, encode(request), true).map_err(|error| self.error(error))
+        keepalive::start(self.wire(), encode(request), true).map_err(|error| self.error(error))
     }
 
     /// The same for a connection that carries a stream. Its reader gets any replies.
     pub(crate) fn keep_stream_alive(&self, bytes: &[u8]) -> Result {
-        keepalive::start(&self.wire, bytes.to_vec(), false).map_err(|error| self.error(error))
+        keepalive::start(self.wire(), bytes.to_vec(), false).map_err(|error| self.error(error))
     }
 
     /// Sends whole requests.
@@ -124,11 +138,11 @@ impl Connection {
             count += 1;
             Ok(())
         })?;
-        lock(&self.wire).write(bytes, count).map_err(|error| self.error(error))
+        lock(self.wire()).write(bytes, count).map_err(|error| self.error(error))
     }
 
     pub(crate) fn send<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result {
-        lock(&self.wire).write(&encode(args), 1).map_err(|error| self.error(error))
+        lock(self.wire()).write(&encode(args), 1).map_err(|error| self.error(error))
     }
 
     /// A request whose error reply is an error.
@@ -181,12 +195,11 @@ impl Connection {
 
     pub(crate) fn buffered_reply(&mut self) -> Result<Option<Value>> {
         loop {
-            let parsed = self.parser.next(&self.buffer[self.start..self.end]);
-            let Some((reply, used)) = parsed.map_err(|error| self.error(error))? else {
+            let Some(reply) = self.client.buffered_reply().map_err(|error| self.error(error))?
+            else {
                 return Ok(None);
             };
-            self.consume(used);
-            if lock(&self.wire).is_for_owner() {
+            if lock(self.wire()).is_for_owner() {
                 return Ok(Some(reply));
             }
         }
@@ -214,16 +227,16 @@ impl Connection {
     }
 
     pub(crate) fn unread(&self) -> &[u8] {
-        &self.buffer[self.start..self.end]
+        self.client.unread()
     }
 
     pub(crate) fn consume(&mut self, bytes: usize) {
-        self.start = self.end.min(self.start + bytes);
+        self.client.consume(bytes);
     }
 
     /// Consumes all unread bytes.
     pub(crate) fn take(&mut self) -> &[u8] {
-        &self.buffer[std::mem::replace(&mut self.start, self.end)..self.end]
+        self.client.consume(usize::MAX)
     }
 
     /// Waits for more bytes.
@@ -236,24 +249,16 @@ impl Connection {
         self.read(false)
     }
 
+    /// Writes go straight to the wire, which counts requests to recognize keepalive replies.
+    fn wire(&self) -> &Arc<Mutex<Wire>> {
+        &self.client.stream().wire
+    }
+
     fn read(&mut self, may_wait: bool) -> Result<bool> {
-        if self.start > 0 {
-            self.buffer.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
-        }
-        self.buffer.resize(self.end + READ_BYTES, 0);
-        // The lock also keeps a keepalive from meeting a socket that does not block.
-        let mut wire = lock(&self.wire);
-        let mut read = || wire.transport.read(&mut self.buffer[self.end..]);
-        let result = if may_wait {
-            read()
-        } else {
-            let result = self.socket.set_nonblocking(true).and_then(|()| read());
-            self.socket.set_nonblocking(false).and(result)
-        };
-        match result {
+        self.client.stream_mut().may_wait = may_wait;
+        match self.client.fill() {
             Ok(0) => return Err(self.error("the connection was closed")),
-            Ok(bytes) => self.end += bytes,
+            Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(self.error(error)),
