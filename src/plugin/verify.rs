@@ -133,8 +133,7 @@ pub(super) async fn of_address(
     let mut views = Vec::new();
     for place in places {
         let seen = query_view(&place, &place, &connector).await;
-        views
-            .push(seen.map_or_else(|why| View::missing(&place, why.to_string()), |(view, _)| view));
+        views.push(seen.map_or_else(|why| View::missing(&place, why), |(view, _)| view));
     }
     Ok(views)
 }
@@ -156,12 +155,7 @@ pub(super) async fn of_cluster(
     let pods = session.pods(&name).await?.into_iter();
     for pod in pods.filter(|pod| pod.labels().contains_key(LABEL_SHARD)) {
         let view = view_of(&pod).await;
-        views.push(
-            view.map_or_else(
-                |why| View::missing(&pod.name_any(), why.to_string()),
-                |(view, _)| view,
-            ),
-        );
+        views.push(view.map_or_else(|why| View::missing(&pod.name_any(), why), |(view, _)| view));
     }
     views.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(views)

@@ -33,6 +33,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::Peer;
 use crate::ready::LogLevel;
+use crate::refusal::Refusal;
 
 /// A majority of a set of arbiters.
 pub(crate) const ARBITER_MAJORITY: usize = ARBITERS / 2 + 1;
@@ -121,17 +122,17 @@ impl Node {
     pub(crate) fn propose_voters(
         &mut self,
         arbiters: Option<[NodeId; ARBITERS]>,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, Refusal> {
         if let Some(id) = arbiters.iter().flatten().find(|id| !self.is_arbiter(**id)) {
-            return Err(format!("ERR {id} is not a known arbiter; send CLUSTER MEET first"));
+            return Err(Refusal::UnknownArbiter(*id));
         }
         if arbiters.is_some() && self.lease_ms() == 0 {
-            return Err("ERR arbiters need write leases; set holdfast-lease-ms above 0".to_owned());
+            return Err(Refusal::NoLeases);
         }
         let voters = self.voters().changing_to(arbiters);
         // The other half is for sets that were proposed elsewhere at the same time.
         if voters != *self.voters() && voters.sets().len() > SETS_MAX / 2 {
-            return Err("ERR too many changes of the voters are incomplete".to_owned());
+            return Err(Refusal::TooManyVoterChanges);
         }
         self.adopt_voters(voters);
         self.save = true;

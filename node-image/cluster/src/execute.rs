@@ -14,9 +14,10 @@ use crate::event::{CommandFacts, Ticket, Token};
 use crate::health::Health;
 use crate::node::Node;
 use crate::ready::{Answer, LogLevel};
+use crate::refusal::Refusal;
 use crate::transit::{EPOCHS_AHEAD, Transit};
 
-type Outcome = Result<Reply, String>;
+type Outcome = Result<Reply, Refusal>;
 
 impl Node {
     /// Answers at once.
@@ -25,6 +26,7 @@ impl Node {
     }
 
     pub(crate) fn answer_after(&mut self, token: Token, result: Outcome, after: Option<Ticket>) {
+        let result = result.map_err(|refusal| refusal.to_string());
         self.out.answers.push(Answer { token, result, after });
     }
 
@@ -56,7 +58,7 @@ impl Node {
             | ClusterCommand::Replicate(_)
                 if self.config.arbiter =>
             {
-                Err("ERR This node is an arbiter and cannot hold data".to_owned())
+                Err(Refusal::Arbiter)
             }
             ClusterCommand::Voters(arbiters) => self.propose_voters(arbiters),
             ClusterCommand::Meet { ip, port, bus_port } => {
@@ -116,7 +118,7 @@ impl Node {
             ClusterCommand::Replicas(id) => {
                 self.known(id)?;
                 if self.is_replica_node(id) {
-                    return Err("ERR The specified node is not a master".to_owned());
+                    return Err(Refusal::NotPrimary);
                 }
                 let line = |id| {
                     if id == self.id { self.own_line(door) } else { self.peer_line(id, door) }
@@ -124,15 +126,15 @@ impl Node {
                 let lines = self.replicas_of(id).into_iter().map(line);
                 Reply::Lines(lines.map(|line| line.trim_end().to_owned()).collect())
             }
-            _ => return Err("ERR unknown subcommand. Try CLUSTER HELP.".to_owned()),
+            _ => return Err(Refusal::UnknownSubcommand),
         })
     }
 
-    pub(crate) fn known(&self, id: NodeId) -> Result<(), String> {
+    pub(crate) fn known(&self, id: NodeId) -> Result<(), Refusal> {
         if id == self.id || self.peers.contains_key(&id) {
             Ok(())
         } else {
-            Err(format!("ERR Unknown node {id}"))
+            Err(Refusal::UnknownNode(id))
         }
     }
 
@@ -160,7 +162,7 @@ impl Node {
     fn add_slots(&mut self, slots: &SlotSet) -> Outcome {
         let busy = slots.difference(&self.slots.free());
         if let Some(slot) = busy.iter().next() {
-            return Err(format!("ERR Slot {slot} is already busy"));
+            return Err(Refusal::SlotBusy(slot));
         }
         self.close_gate();
         self.slots.assign(slots, self.id);
@@ -170,7 +172,7 @@ impl Node {
 
     fn del_slots(&mut self, slots: &SlotSet) -> Outcome {
         if let Some(slot) = slots.intersection(&self.slots.free()).iter().next() {
-            return Err(format!("ERR Slot {slot} is already unassigned"));
+            return Err(Refusal::SlotUnassigned(slot));
         }
         self.release(slots);
         Ok(Reply::Ok)
@@ -185,7 +187,7 @@ impl Node {
 
     fn flush_slots(&mut self, facts: CommandFacts) -> Outcome {
         if facts.keys > 0 {
-            return Err("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.".to_owned());
+            return Err(Refusal::FlushWithKeys);
         }
         self.release(&self.slots.of(self.id));
         Ok(Reply::Ok)
@@ -193,21 +195,21 @@ impl Node {
 
     fn set_slots(&mut self, slots: &SlotSet, change: SlotChange, facts: CommandFacts) -> Outcome {
         if !self.is_primary() && !facts.is_replicated {
-            return Err("ERR Please use SETSLOT only with masters.".to_owned());
+            return Err(Refusal::SetSlotOnReplica);
         }
         // A replica records this for its primary's slots, and continues the migration if promoted.
         let own = self.own_slots();
         match change {
             SlotChange::Migrating(to) => {
                 if let Some(slot) = slots.difference(&own).iter().next() {
-                    return Err(format!("ERR I'm not the owner of hash slot {slot}"));
+                    return Err(Refusal::NotOwner(slot));
                 }
                 self.check_partner(to)?;
                 self.migrating.extend(slots.iter().map(|slot| (slot, to)));
             }
             SlotChange::Importing(from) => {
                 if let Some(slot) = slots.intersection(&own).iter().next() {
-                    return Err(format!("ERR I'm already the owner of hash slot {slot}"));
+                    return Err(Refusal::AlreadyOwner(slot));
                 }
                 self.check_partner(from)?;
                 self.importing.extend(slots.iter().map(|slot| (slot, from)));
@@ -222,12 +224,12 @@ impl Node {
         Ok(Reply::Ok)
     }
 
-    pub(crate) fn check_partner(&self, id: NodeId) -> Result<(), String> {
+    pub(crate) fn check_partner(&self, id: NodeId) -> Result<(), Refusal> {
         if self.known(id).is_err() {
-            return Err(format!("ERR I don't know about node {id}"));
+            return Err(Refusal::UnknownPartner(id));
         }
         if self.is_replica_node(id) || self.is_arbiter(id) {
-            Err("ERR Target node is not a master".to_owned())
+            Err(Refusal::TargetNotPrimary)
         } else {
             Ok(())
         }
@@ -236,16 +238,13 @@ impl Node {
     fn set_slots_node(&mut self, slots: &SlotSet, to: NodeId, facts: CommandFacts) -> Outcome {
         self.known(to)?;
         if self.is_replica_node(to) || self.is_arbiter(to) {
-            return Err("ERR Target node is not a master".to_owned());
+            return Err(Refusal::TargetNotPrimary);
         }
         let own = self.slots.of(self.id);
         let leaving = own.intersection(slots);
         if to != self.id && facts.keys_in_slots > 0 && !leaving.is_empty() {
             let slot = leaving.iter().next().unwrap_or_default();
-            return Err(format!(
-                "ERR Can't assign hashslot {slot} to a different node while I still hold keys \
-                 for this hash slot."
-            ));
+            return Err(Refusal::SlotHasKeys(slot));
         }
         let takes_epoch = to == self.id && self.importing.keys().any(|slot| slots.contains(*slot));
         if takes_epoch {
@@ -279,7 +278,7 @@ impl Node {
     /// The target's step in the ownership transfer of MIGRATESLOTS.
     fn claim_slots(&mut self, slots: &SlotSet, from: NodeId, epoch_max: u64) -> Outcome {
         if !self.is_primary() {
-            return Err("ERR Only a primary can claim slots".to_owned());
+            return Err(Refusal::ClaimOnReplica);
         }
         let missing = slots.difference(&self.slots.of(self.id));
         if missing.is_empty() {
@@ -288,28 +287,21 @@ impl Node {
             return Ok(Reply::Ok);
         }
         if let Some(slot) = missing.difference(&self.slots.of(from)).iter().next() {
-            return Err(format!("ERR Slot {slot} is not owned by {from}"));
+            return Err(Refusal::WrongSource(slot, from));
         }
         if self.outcomes.is_void(&missing) {
-            return Err(
-                "ERR the claim was cancelled: this node has already reported that it will not \
-                 take the slots"
-                    .to_owned(),
-            );
+            return Err(Refusal::ClaimCancelled);
         }
         self.may_take_epoch()?;
         if self.peers.get(&from).is_some_and(|peer| peer.failed()) {
             // A replica may be taking over all of its slots.
-            return Err(format!("ERR the owner of the slots, {from}, has failed"));
+            return Err(Refusal::SourceFailed(from));
         }
         // The source may have taken an epoch that we have not seen. The claim must beat it.
         let known = epoch_max.saturating_sub(EPOCHS_AHEAD);
         let epoch = self.highest_epoch().max(known) + 1;
         if epoch > epoch_max {
-            return Err(format!(
-                "ERR the claim's epoch {epoch} is higher than the source allows; restart the \
-                 migration"
-            ));
+            return Err(Refusal::EpochTooHigh(epoch));
         }
         self.close_gate();
         self.current_epoch = epoch;
@@ -324,16 +316,14 @@ impl Node {
     fn replicate(&mut self, id: NodeId, facts: CommandFacts) -> Outcome {
         self.known(id)?;
         if id == self.id {
-            return Err("ERR Can't replicate myself".to_owned());
+            return Err(Refusal::ReplicateSelf);
         }
         if self.is_replica_node(id) || self.is_arbiter(id) {
-            return Err("ERR I can only replicate a master, not a replica.".to_owned());
+            return Err(Refusal::ReplicateReplica);
         }
         let has_own_keys = facts.keys > 0 && !self.terms.has_orphaned_data;
         if self.is_primary() && (self.slots.has_slots(self.id) || has_own_keys) {
-            return Err(
-                "ERR To set a master the node must be empty and without assigned slots.".to_owned()
-            );
+            return Err(Refusal::NotEmpty);
         }
         if self.primary != Some(id) {
             self.follow(id, false);
@@ -360,12 +350,10 @@ impl Node {
 
     fn set_config_epoch(&mut self, epoch: u64) -> Outcome {
         if !self.peers.is_empty() {
-            return Err("ERR The user can assign a config epoch only when the node does not know \
-                        any other node."
-                .to_owned());
+            return Err(Refusal::HasPeers);
         }
         if self.config_epoch != 0 {
-            return Err("ERR Node config epoch is already non-zero".to_owned());
+            return Err(Refusal::HasEpoch);
         }
         self.close_gate();
         self.config_epoch = epoch;
@@ -375,9 +363,7 @@ impl Node {
 
     fn reset(&mut self, hard: bool, facts: CommandFacts) -> Outcome {
         if self.is_primary() && facts.keys > 0 {
-            return Err(
-                "ERR CLUSTER RESET can't be called with master nodes containing keys".to_owned()
-            );
+            return Err(Refusal::ResetWithKeys);
         }
         self.out.flush_all = !self.is_primary();
         self.end_manual_failover();

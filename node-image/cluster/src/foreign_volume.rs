@@ -14,6 +14,7 @@ use crate::command::{ClusterCommand, Reply};
 use crate::event::Event;
 use crate::node::{CRON_MS, Node};
 use crate::ready::Ready;
+use crate::refusal::Refusal;
 
 impl Node {
     /// The cluster that the volume belongs to, if that is not the configured one.
@@ -35,7 +36,7 @@ impl Node {
                 self.answer(*token, Ok(Reply::Text(self.id.to_string())));
             }
             Event::Command { token, .. } | Event::Dead { token, .. } => {
-                self.answer(*token, Err(format!("ERR the volume belongs to cluster {volume}")));
+                self.answer(*token, Err(Refusal::ForeignVolume(volume)));
             }
             Event::Accepted { link, .. } => self.out.close.push(*link),
             Event::Reconfigured(config) => self.config = (**config).clone(),
@@ -47,9 +48,9 @@ impl Node {
     }
 
     /// `HOLDFAST ADOPT`. It is idempotent, and the reply waits until the change is durable.
-    pub(crate) fn adopt(&mut self, former: ClusterId) -> Result<Reply, String> {
+    pub(crate) fn adopt(&mut self, former: ClusterId) -> Result<Reply, Refusal> {
         let Some(ours) = self.config.cluster_id.filter(|ours| *ours != former) else {
-            return Err(format!("ERR this node's volume does not belong to cluster {former}"));
+            return Err(Refusal::WrongFormerCluster(former));
         };
         if self.cluster.replace(ours) != Some(ours) {
             self.forget_commit_points();

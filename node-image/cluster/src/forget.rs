@@ -11,6 +11,7 @@ use crate::command::Reply;
 use crate::event::Millis;
 use crate::node::Node;
 use crate::ready::LogLevel;
+use crate::refusal::Refusal;
 
 /// How long gossip about a forgotten node is ignored.
 const FORGET_MS: u64 = 60_000;
@@ -22,17 +23,17 @@ pub(crate) const UNHEARD_EPOCHS: u64 = 1 << 20;
 
 impl Node {
     /// `CLUSTER FORGET`.
-    pub(crate) fn forget(&mut self, id: NodeId) -> Result<Reply, String> {
+    pub(crate) fn forget(&mut self, id: NodeId) -> Result<Reply, Refusal> {
         if !self.peers.contains_key(&id) && self.forgotten.contains_key(&id) {
             // Another node got the command first, and its gossip has already arrived.
             return Ok(Reply::Ok);
         }
         self.known(id)?;
         if id == self.id {
-            return Err("ERR I tried hard but I can't forget myself...".to_owned());
+            return Err(Refusal::ForgetSelf);
         }
         if self.primary == Some(id) {
-            return Err("ERR Can't forget my master!".to_owned());
+            return Err(Refusal::ForgetPrimary);
         }
         self.forget_for(id, FORGET_MS);
         self.broadcast_pong();
@@ -42,9 +43,9 @@ impl Node {
     /// `HOLDFAST SUPERSEDE`. Voters that are lost may have elected this member without our
     /// knowledge. With a higher epoch, it would erase all later writes whenever it returned.
     /// The caller forgets it after the reply, when the new epoch is durable.
-    pub(crate) fn supersede(&mut self, id: NodeId) -> Result<Reply, String> {
+    pub(crate) fn supersede(&mut self, id: NodeId) -> Result<Reply, Refusal> {
         if !self.is_primary() || self.lame || self.slots.has_slots(id) {
-            return Err("ERR Only a primary with data can supersede a node without slots".into());
+            return Err(Refusal::CannotSupersede);
         }
         self.may_take_epoch()?;
         self.close_gate();

@@ -59,6 +59,7 @@ mod ownership;
 mod peer;
 mod pubsub;
 pub mod ready;
+mod refusal;
 pub mod replica_data;
 mod replica_migration;
 mod retention;

@@ -24,20 +24,12 @@ use crate::event::{Millis, Token};
 use crate::node::Node;
 use crate::peer::Kind;
 use crate::ready::{LogLevel, Pause, SwitchoverResult};
+use crate::refusal::Refusal;
 
 /// How long a manual failover may take.
 const TIMEOUT_MS: u64 = 5000;
 /// How long a primary that is shutting down waits before it repeats a switchover request.
 const ASK_AGAIN_MS: u64 = 500;
-
-const NOT_IN_SYNC: &str = "ERR This replica is not in sync with its master, so a failover would \
-                           lose data; try again once its master_link_status is up";
-const NO_COPY: &str = "ERR This replica has no copy of its shard's data yet; try again once its \
-                       master_link_status is up, or use CLUSTER FAILOVER TAKEOVER if the master \
-                       and its data are permanently lost";
-const NOT_A_MEMBER: &str = "ERR This replica is not in the in-sync set, so a failover could lose \
-                            acknowledged writes; wait for an in-sync copy, or give the writes up \
-                            with HOLDFAST ACCEPT-LOSS";
 
 /// A manual failover in progress, on either side.
 #[derive(Debug, Clone, Default)]
@@ -64,20 +56,20 @@ impl Node {
     /// `CLUSTER FAILOVER`.
     pub(crate) fn fail_over(&mut self, token: Token, kind: FailoverKind) {
         let result = self.start_failover(kind).map(|()| Reply::Ok);
-        self.answer(token, result.map_err(str::to_owned));
+        self.answer(token, result);
     }
 
-    fn start_failover(&mut self, kind: FailoverKind) -> Result<(), &'static str> {
+    fn start_failover(&mut self, kind: FailoverKind) -> Result<(), Refusal> {
         let Some(id) = self.primary else {
-            return Err("ERR You should send CLUSTER FAILOVER to a replica");
+            return Err(Refusal::FailoverOnPrimary);
         };
         let Some(primary) = self.peers.get(&id) else {
-            return Err("ERR I'm a replica but my master is unknown to me");
+            return Err(Refusal::UnknownPrimary);
         };
         let reachable = !primary.failed() && primary.link.is_some();
         let serves = primary.well() && !primary.lame && self.link_of(id).is_some();
         if self.reason_not_to_promote(kind == FailoverKind::Graceful).is_some() {
-            return Err(NOT_A_MEMBER);
+            return Err(Refusal::NotMember);
         }
         // Only the voters can tell a member that it still is one.
         let needs_votes = self.is_member() && kind == FailoverKind::Takeover;
@@ -85,11 +77,13 @@ impl Node {
         match kind {
             FailoverKind::Force if self.is_member() => {}
             FailoverKind::Graceful if !reachable => {
-                return Err("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE");
+                return Err(Refusal::PrimaryDown);
             }
-            FailoverKind::Graceful if !self.is_in_sync() => return Err(NOT_IN_SYNC),
-            FailoverKind::Force if self.copy().is_none() => return Err(NO_COPY),
-            FailoverKind::Takeover if self.copy().is_none() && serves => return Err(NO_COPY),
+            FailoverKind::Graceful if !self.is_in_sync() => return Err(Refusal::NotInSync),
+            FailoverKind::Force if self.copy().is_none() => return Err(Refusal::NoCopy),
+            FailoverKind::Takeover if self.copy().is_none() && serves => {
+                return Err(Refusal::NoCopy);
+            }
             _ => {}
         }
         self.end_manual_failover();

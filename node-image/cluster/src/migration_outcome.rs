@@ -25,6 +25,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::peer::Kind;
 use crate::ready::Send;
+use crate::refusal::Refusal;
 
 /// The timeout of a query. The caller retries.
 const PATIENCE_MS: u64 = 500;
@@ -69,10 +70,7 @@ impl Node {
         let is_ours = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.kind == Kind::Ours);
         let source = self.outcome_source(target).filter(is_ours);
         let Some(link) = source.and_then(|id| self.link_of(id)) else {
-            self.answer(
-                token,
-                Err("ERR the migration target cannot be reached on the cluster bus".to_owned()),
-            );
+            self.answer(token, Err(Refusal::TargetUnreachable));
             return;
         };
         self.outcomes.count += 1;
@@ -107,9 +105,7 @@ impl Node {
                 return;
             }
             Step::Void => Ok(Reply::Ok),
-            Step::Open => {
-                Err("ERR the target has claimed the slots or is claiming them".to_owned())
-            }
+            Step::Open => Err(Refusal::TargetClaims),
         };
         if let Some((token, _)) = self.outcomes.asked.remove(&packet.number) {
             self.answer(token, result);
@@ -132,7 +128,7 @@ impl Node {
         let late = self.outcomes.asked.extract_if(.., |_, (_, until)| *until <= now);
         let late: Vec<Token> = late.map(|(_, (token, _))| token).collect();
         for token in late {
-            self.answer(token, Err("ERR timed out waiting for the migration target".to_owned()));
+            self.answer(token, Err(Refusal::TargetTimeout));
         }
     }
 }

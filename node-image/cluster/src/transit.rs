@@ -32,6 +32,7 @@ use crate::command::Reply;
 use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::ready::LogLevel;
+use crate::refusal::Refusal;
 
 /// How many epochs may pass between the source's permission and the target's claim.
 pub(crate) const EPOCHS_AHEAD: u64 = 1000;
@@ -39,10 +40,6 @@ pub(crate) const EPOCHS_AHEAD: u64 = 1000;
 /// A claim that any node has seen is known here within this time plus half a node timeout after the
 /// claimer failed.
 const HEARD_WITHIN_MS: u64 = 1000;
-
-/// Why a new epoch must wait.
-const NOT_NOW: &str = "ERR this node is transferring slot ownership, try again";
-const FAILING_OVER: &str = "ERR a manual failover is in progress, try again";
 
 /// Slots that another node may claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -162,14 +159,14 @@ impl Node {
         &mut self,
         slots: &SlotSet,
         change: TransitChange,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, Refusal> {
         let mine = self.slots.of(self.id);
         match change {
             TransitChange::Leave(to) => return self.let_leave(slots, to),
             TransitChange::Stay => self.transit.settle(slots),
             TransitChange::Keep => return self.keep(slots),
             TransitChange::Stray if !self.is_primary() => {
-                return Err("ERR Only a primary can import slots".to_owned());
+                return Err(Refusal::ImportOnReplica);
             }
             TransitChange::Stray => {
                 self.transit.strays = self.transit.strays.union(&slots.difference(&mine));
@@ -184,16 +181,16 @@ impl Node {
         Ok(Reply::Ok)
     }
 
-    fn let_leave(&mut self, slots: &SlotSet, to: NodeId) -> Result<Reply, String> {
+    fn let_leave(&mut self, slots: &SlotSet, to: NodeId) -> Result<Reply, Refusal> {
         if !self.is_primary() {
-            return Err("ERR Only a primary can export slots".to_owned());
+            return Err(Refusal::ExportOnReplica);
         }
         if let Some(slot) = slots.difference(&self.slots.of(self.id)).iter().next() {
-            return Err(format!("ERR I'm not the owner of hash slot {slot}"));
+            return Err(Refusal::NotOwner(slot));
         }
         self.check_partner(to)?;
         if self.manual.ends.is_some() {
-            return Err(FAILING_OVER.to_owned());
+            return Err(Refusal::FailingOver);
         }
         let epoch_max = self.highest_epoch() + EPOCHS_AHEAD;
         self.transit.settle(slots);
@@ -205,9 +202,9 @@ impl Node {
         Ok(Reply::Integer(i64::try_from(epoch_max).unwrap_or(i64::MAX)))
     }
 
-    fn keep(&mut self, slots: &SlotSet) -> Result<Reply, String> {
+    fn keep(&mut self, slots: &SlotSet) -> Result<Reply, Refusal> {
         if let Some(slot) = slots.difference(&self.slots.of(self.id)).iter().next() {
-            return Err(format!("ERR I'm not the owner of hash slot {slot}"));
+            return Err(Refusal::NotOwner(slot));
         }
         let allowed = self.transit.leaving.values().map(|leaving| leaving.epoch_max);
         let above = allowed.fold(self.highest_epoch(), u64::max);
@@ -216,7 +213,7 @@ impl Node {
             !leaving.slots.is_subset(slots) && !self.is_long_gone(*to)
         };
         if self.manual.ends.is_some() || self.transit.leaving.iter().any(lives) {
-            return Err(NOT_NOW.to_owned());
+            return Err(Refusal::Transferring);
         }
         self.close_gate();
         self.transit.settle(slots);
@@ -284,10 +281,10 @@ impl Node {
     /// Fails while this node must not take a new epoch. One could beat a claim that it has allowed,
     /// or the election of its replica in a switchover. Anything that raises a primary's config
     /// epoch calls this first.
-    pub(crate) fn may_take_epoch(&self) -> Result<(), String> {
+    pub(crate) fn may_take_epoch(&self) -> Result<(), Refusal> {
         match (self.manual.ends, self.must_keep_epoch()) {
-            (Some(_), _) => Err(FAILING_OVER.to_owned()),
-            (None, true) => Err(NOT_NOW.to_owned()),
+            (Some(_), _) => Err(Refusal::FailingOver),
+            (None, true) => Err(Refusal::Transferring),
             (None, false) => Ok(()),
         }
     }

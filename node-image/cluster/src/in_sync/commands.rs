@@ -8,17 +8,11 @@ use crate::command::{ClusterCommand, Reply, SlotChange};
 use crate::event::{CommandFacts, Token};
 use crate::node::Node;
 use crate::ready::LogLevel;
+use crate::refusal::Refusal;
 use crate::transit::TransitChange;
 
 /// How long a replica stays out of the in-sync set after it refused to leave its shard.
 const LEAVE_MS: u64 = 30_000;
-
-const CLASSIC: &str = "ERR SETSLOT is not available in durable mode; use CLUSTER MIGRATESLOTS";
-const MIXED: &str = "ERR only one of the two shards is in durable mode; try again when \
-                     holdfast-durability is the same on both";
-const RECORDED: &str = "ERR another shard's in-sync copies still hold some of the slots, try again";
-const MEMBER: &str = "ERR this node holds an in-sync copy; try again when it has left the set";
-const UNCONFIRMED: &str = "ERR the in-sync set has not confirmed this primary, try again";
 
 impl Node {
     /// Handles a command that durable mode refuses, replaces or records. Returns any other.
@@ -29,7 +23,7 @@ impl Node {
         facts: CommandFacts,
     ) -> Option<ClusterCommand> {
         if let Some(refusal) = self.refusal(&command) {
-            self.answer(token, Err(refusal.to_owned()));
+            self.answer(token, Err(refusal));
             return None;
         }
         let slots = match &command {
@@ -44,7 +38,7 @@ impl Node {
             _ => return Some(command),
         };
         let result = match command {
-            _ if !self.in_sync.is_confirmed => Err(UNCONFIRMED.to_owned()),
+            _ if !self.in_sync.is_confirmed => Err(Refusal::Unconfirmed),
             ClusterCommand::AddSlots(_) => self.may_take_epoch().and_then(|()| {
                 self.current_epoch = self.highest_epoch() + 1;
                 self.execute(command, facts)
@@ -58,7 +52,7 @@ impl Node {
         None
     }
 
-    fn refusal(&mut self, command: &ClusterCommand) -> Option<&'static str> {
+    fn refusal(&mut self, command: &ClusterCommand) -> Option<Refusal> {
         let is_active = self.record().is_some();
         let differs = |id: NodeId| {
             self.shard_of(id).and_then(|shard| self.active_record(shard)).is_some() != is_active
@@ -66,19 +60,21 @@ impl Node {
         let is_recorded = |slots| self.other_records_with(slots).any(|(_, one)| one.is_active);
         match command {
             ClusterCommand::SetSlots { change, .. } => {
-                (is_active && *change != SlotChange::Stable).then_some(CLASSIC)
+                (is_active && *change != SlotChange::Stable).then_some(Refusal::SetSlotWhileDurable)
             }
-            ClusterCommand::ClaimSlots { from, .. } => differs(*from).then_some(MIXED),
+            ClusterCommand::ClaimSlots { from, .. } => {
+                differs(*from).then_some(Refusal::MixedDurability)
+            }
             // The previous owner may still ask this shard whether it took the slots.
-            ClusterCommand::Transit { slots, change: TransitChange::Leave(to) } => {
-                differs(*to).then_some(MIXED).or(is_recorded(slots).then_some(RECORDED))
-            }
+            ClusterCommand::Transit { slots, change: TransitChange::Leave(to) } => differs(*to)
+                .then_some(Refusal::MixedDurability)
+                .or(is_recorded(slots).then_some(Refusal::RecordedElsewhere)),
             ClusterCommand::AddSlots(slots) => {
                 let has_member = |(_, record): (_, &Record)| {
                     record.is_active
                         && record.members.iter().any(|one| self.known(one.node).is_ok())
                 };
-                self.other_records_with(slots).any(has_member).then_some(RECORDED)
+                self.other_records_with(slots).any(has_member).then_some(Refusal::RecordedElsewhere)
             }
             ClusterCommand::Replicate(id) if self.share_record(*id, self.id) => None,
             ClusterCommand::Replicate(_)
@@ -87,7 +83,7 @@ impl Node {
                 if !self.is_primary() && self.holds_recorded_slots() =>
             {
                 self.in_sync.membership.leaves_until = self.now.plus(LEAVE_MS);
-                Some(MEMBER)
+                Some(Refusal::StillMember)
             }
             _ => None,
         }
@@ -107,7 +103,7 @@ impl Node {
     }
 
     /// `HOLDFAST ACCEPT-LOSS`: this node's data becomes the shard's, whatever it lacks.
-    pub(crate) fn accept_loss(&mut self) -> Result<Reply, String> {
+    pub(crate) fn accept_loss(&mut self) -> Result<Reply, Refusal> {
         let serves = match self.primary {
             Some(id) => {
                 let is_well = self.peers.get(&id).is_some_and(|peer| peer.well() && !peer.lame);
@@ -118,7 +114,7 @@ impl Node {
             }
         };
         if serves || !self.in_sync.is_loaded || self.record().is_none() && !self.config.is_durable {
-            return Err("ERR the shard is not waiting for a lost in-sync copy".to_owned());
+            return Err(Refusal::NoLoss);
         }
         let text = "Accepting the loss of any writes that this node lacks (user request).";
         self.log(LogLevel::Warning, text.to_owned());

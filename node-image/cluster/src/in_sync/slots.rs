@@ -21,6 +21,7 @@ use crate::command::Reply;
 use crate::event::{LinkId, Token};
 use crate::mutant::Mutant;
 use crate::node::Node;
+use crate::refusal::Refusal;
 use crate::transit::Leaving;
 
 /// Limit on the outcome queries that wait for a confirmation. Their senders ask again.
@@ -213,10 +214,13 @@ impl Node {
         self.in_sync.slots = state;
         for Deferred { token, reply, slots, .. } in replies {
             let holds = self.is_primary() && slots.is_subset(&self.slots.of(self.id));
-            let error = "ERR the shard failed over before it recorded the change".to_owned();
             // The routing with the change is published when this save completes.
             let after = self.durably().filter(|_| holds);
-            self.answer_after(token, if holds { Ok(reply) } else { Err(error) }, after);
+            self.answer_after(
+                token,
+                if holds { Ok(reply) } else { Err(Refusal::NotRecorded) },
+                after,
+            );
         }
         for (_, link, query) in queries {
             let is_void = !is_over && !self.may_have_claimed(&query.slots);
