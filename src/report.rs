@@ -202,9 +202,11 @@ pub fn report_invalid(
     let mut status = standing.clone();
     status.observed_generation = generation;
     "Invalid".clone_into(&mut status.phase);
-    let options = texts.iter().filter_map(|text| text.strip_prefix("spec.config."));
+    let options = errors.iter().filter_map(|InvalidSpec { path, message }| {
+        Some(format!("{}: {message}", path.strip_prefix("spec.config.")?))
+    });
     let pending = status.config.take().unwrap_or_default().pending_restart;
-    status.config = in_force::config_status(pending, options.map(str::to_owned));
+    status.config = in_force::config_status(pending, options);
     let summary = gitops::of_invalid_spec(&ready);
     let (mut verdicts, mut incidents) = (vec![ready], Vec::new());
     verdicts.extend(summary);

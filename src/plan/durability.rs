@@ -27,9 +27,12 @@ use crate::validate::ValidatedCluster;
 
 type Wait = (WaitingFor, String);
 
-/// The wait that clears `since`. It precedes the loss, in case the operator dies in between.
-pub(crate) const ENDS_GUARANTEE: &str =
-    "clearing status.durability.since before the lost slots are reassigned";
+/// Whether the plan waits for `since` to be cleared, so that it can reassign lost slots. The only
+/// other wait with this reason is that of [`for_nodes`], from which `cluster` must come.
+pub(crate) fn ends_guarantee(cluster: &ValidatedCluster, plan: &super::Plan) -> bool {
+    let waits = plan.waiting_on.iter().filter(|wait| wait.reason == WaitingFor::Durability);
+    waits.count() > usize::from(cluster.durability.is_applying)
+}
 
 /// The spec to apply now, and what a change of `spec.durability` waits for.
 pub(crate) fn for_nodes<'a>(
@@ -52,6 +55,7 @@ pub(crate) fn for_nodes<'a>(
     };
     let mut now = cluster.clone();
     now.durability.stage = stage;
+    now.durability.is_applying = matches!(wait, Some((WaitingFor::Durability, _)));
     now.durability.pending = wait.as_ref().map(|(_, message)| message.clone());
     let about = cluster.name.clone();
     let wait = wait.map(|(reason, message)| Waiting { reason, about, message });
@@ -65,7 +69,10 @@ fn until(what: impl std::fmt::Display) -> Wait {
 /// The ConfigMap's stage. If that was deleted or edited, the one in the status.
 fn current_stage(cluster: &ValidatedCluster, observed: &Observed) -> DurabilityStage {
     let written = directive(observed, "holdfast-min-copies").and_then(|text| text.parse().ok());
-    match (directive(observed, "holdfast-durability"), cluster.durability.reported.min_copies) {
+    match (
+        directive(observed, "holdfast-durability").as_deref(),
+        cluster.durability.reported.min_copies,
+    ) {
         (Some("sync"), _) => On { min_copies: written.unwrap_or(1) },
         (Some(_), _) => Disabling,
         (None, Some(min_copies)) => On { min_copies },
@@ -98,7 +105,7 @@ fn what_prevents_enabling(
     }
     let formed = observed.carried.formed;
     let map = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap);
-    let map = map.filter(|_| directive(observed, "appendfsync") == Some("always"));
+    let map = map.filter(|_| directive(observed, "appendfsync").as_deref() == Some("always"));
     let has_file = |one: &Member<'_>| {
         !one.state.owes_file
             && map.is_some_and(|map| !formed || revision_in(&map.live) == one.state.config_revision)

@@ -44,7 +44,9 @@ fn current_stage(target: ClientMode, observed: &Observed) -> ClientMode {
         return target;
     }
     if directive(observed, "cluster-enabled").is_some() {
-        return ClientMode::named(directive(observed, "holdfast-mode").unwrap_or_default());
+        return ClientMode::named(
+            directive(observed, "holdfast-mode").as_deref().unwrap_or_default(),
+        );
     }
     let mut states = observed.pods.iter().filter_map(|pod| pod.view.state());
     states.next().map_or(target, |state| state.mode.unwrap_or_default())

@@ -122,7 +122,7 @@ fn current_stage(observed: &Observed, target: TlsStage) -> TlsStage {
     let states = || observed.pods.iter().filter_map(|pod| pod.view.state());
     let mut reported: Vec<TlsStage> = states().filter_map(of).collect();
     reported.sort();
-    let is_on = |name| directive(observed, name) == Some("yes");
+    let is_on = |name| directive(observed, name).as_deref() == Some("yes");
     let written = directive(observed, "cluster-enabled")
         .map(|_| TlsStage::of(is_on("tls-cluster"), is_on("tls-transition")));
     // One node that started from a stale file must not drag the others to its stage.
@@ -134,7 +134,7 @@ fn current_stage(observed: &Observed, target: TlsStage) -> TlsStage {
 }
 
 /// The value of a directive in the cluster's ConfigMap.
-pub(super) fn directive<'a>(observed: &'a Observed, name: &str) -> Option<&'a str> {
+pub(super) fn directive(observed: &Observed, name: &str) -> Option<String> {
     let config_map = observed.objects.iter().find(|fact| fact.kind == Kind::ConfigMap)?;
     directive_in(&config_map.live, name)
 }
@@ -231,7 +231,7 @@ fn specs(
 ) -> (ValidatedCluster, ValidatedCluster) {
     // Once `spec.tls` is removed, only the ConfigMap knows what it asked of clients.
     let former = || Tls {
-        client_auth: match directive(observed, "tls-auth-clients") {
+        client_auth: match directive(observed, "tls-auth-clients").as_deref() {
             Some("optional") => ClientAuth::Optional,
             Some("no") => ClientAuth::None,
             _ => ClientAuth::Required,

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use holdfast_wire::id::ClusterId;
-use holdfast_wire::resp::request::push_quoted;
+use holdfast_wire::resp::request::{push_quoted, split_words};
 use holdfast_wire::state::{ClientMode, revision_of};
 use serde_json::{Value, json};
 
@@ -64,18 +64,21 @@ pub(crate) fn revision_in(live: &Value) -> &str {
 }
 
 fn bytes_in(live: &Value, name: &str) -> Option<u64> {
-    quantity::size(directive_in(live, name)?)
+    quantity::size(&directive_in(live, name)?)
 }
 
 /// The value of a directive in an object, if it is a cluster's ConfigMap and has one.
-pub(crate) fn directive_in<'a>(live: &'a Value, name: &str) -> Option<&'a str> {
-    let mut lines = live["data"][KEY].as_str()?.lines();
-    lines.find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(' ')?.trim_matches('"')))
+pub(crate) fn directive_in(live: &Value, name: &str) -> Option<String> {
+    live["data"][KEY].as_str()?.lines().find_map(|line| {
+        let args = split_words(line.as_bytes())?;
+        let (_, values) = args.split_first().filter(|(first, _)| *first == name.as_bytes())?;
+        String::from_utf8(values.join(&b' ')).ok()
+    })
 }
 
 /// True when an object is a cluster's ConfigMap, and has no port for TLS.
 pub fn lacks_tls(live: &Value) -> bool {
-    live["data"][KEY].as_str().is_some_and(|text| !text.contains("\ntls-port "))
+    live["data"][KEY].is_string() && directive_in(live, "tls-port").is_none()
 }
 
 fn line(text: &mut String, name: &str, value: &str) {

@@ -6,7 +6,7 @@
 use holdfast_wire::state::revision_of;
 use serde_json::{Value, json};
 
-use super::config_map::KEY;
+use super::config_map::{KEY, directive_in};
 use super::object::hash;
 use crate::api::PersistenceMode;
 use crate::validate::ValidatedCluster;
@@ -37,9 +37,9 @@ pub(super) fn as_shared(cluster: &ValidatedCluster) -> ValidatedCluster {
 /// The mode in a cluster's ConfigMap. `None` if it is `desired`, or if a user has edited the file.
 pub(crate) fn mode_in(live: &Value, desired: PersistenceMode) -> Option<PersistenceMode> {
     let text = live["data"][KEY].as_str()?;
-    let mode = if text.contains("\nappendonly yes\n") {
+    let mode = if directive_in(live, "appendonly").as_deref() == Some("yes") {
         PersistenceMode::Aof
-    } else if text.contains("\nsave \"\"\n") {
+    } else if directive_in(live, "save").as_deref() == Some("") {
         PersistenceMode::None
     } else {
         PersistenceMode::Snapshot

@@ -68,6 +68,10 @@ impl Scratch {
         self.0.functions.sources()
     }
 
+    pub(crate) fn is_name_conflict(&self, library: &[u8]) -> bool {
+        self.0.functions.is_name_conflict(&self.0.config, library)
+    }
+
     /// Runs a request of a replication stream.
     pub(crate) fn apply(&mut self, args: &[&[u8]]) -> Result {
         if is_filler(args) {

@@ -307,7 +307,7 @@ impl Sink for Target {
             return Ok(());
         }
         match self.functions.apply(&[b"FUNCTION", b"LOAD", source]) {
-            Err(error) if error.message.ends_with("already exists") => {
+            Err(error) if self.functions.is_name_conflict(source) => {
                 tracing::warn!("The shards differ in their functions; keeping the first: {error}.");
                 Ok(())
             }

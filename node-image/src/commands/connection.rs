@@ -301,7 +301,7 @@ fn select(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
 /// The database of that number.
 pub(super) fn database(ctx: &mut Ctx<'_>, number: i64) -> Result<usize, CommandError> {
     let db = usize::try_from(number).ok().filter(|db| ctx.core.open_database(ctx.client, *db));
-    db.ok_or(CommandError::new("ERR DB index is out of range"))
+    db.ok_or(CommandError::DB_OUT_OF_RANGE)
 }
 
 fn quit(ctx: &mut Ctx<'_>, _: &[&[u8]]) -> Result<Outcome, CommandError> {

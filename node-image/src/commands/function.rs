@@ -272,9 +272,7 @@ fn restore(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     };
     let payload = args.get(2).copied().unwrap_or_default();
     let sources = payload_libraries(payload).map_err(|problem| match problem {
-        Problem::Version(_) | Problem::Checksum => {
-            CommandError::new("ERR DUMP payload version or checksum are wrong")
-        }
+        Problem::Version(_) | Problem::Checksum => CommandError::BAD_PAYLOAD,
         Problem::Type { .. } => CommandError::new("ERR given type is not a function"),
         Problem::Content(_) => CommandError::text(format!("ERR {problem}")),
         _ => CommandError::new("ERR Failed loading library payload"),

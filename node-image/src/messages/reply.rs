@@ -26,6 +26,16 @@ impl CommandError {
     pub const NO_SUCH_KEY: Self = Self::new("ERR no such key");
     /// The list has no such index.
     pub const INDEX_OUT_OF_RANGE: Self = Self::new("ERR index out of range");
+    /// This node has no such database.
+    pub(crate) const DB_OUT_OF_RANGE: Self = Self::new("ERR DB index is out of range");
+    /// A DUMP payload has an unknown version or a wrong checksum.
+    pub(crate) const BAD_PAYLOAD: Self =
+        Self::new("ERR DUMP payload version or checksum are wrong");
+    /// The value in a DUMP payload is unreadable.
+    pub(crate) const BAD_FORMAT: Self = Self::new("ERR Bad data format");
+    /// An unknown unit of distance.
+    pub(crate) const BAD_UNIT: Self =
+        Self::new("ERR unsupported unit provided. please use M, KM, FT, MI");
 
     /// An error with a fixed text.
     pub const fn new(text: &'static str) -> Self {
@@ -40,6 +50,22 @@ impl CommandError {
     /// `ERR wrong number of arguments for 'name' command`; a subcommand is `container|name`.
     pub fn wrong_arity(name: &str) -> Self {
         Self::text(format!("ERR wrong number of arguments for '{name}' command"))
+    }
+
+    /// Whether this node lacks a command, an option, a format or a database. Replies pass through
+    /// scripts as RESP, so their start is all that identifies them. Redis defines these starts.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        let unknown = Self::new("ERR unknown");
+        [
+            unknown,
+            Self::SYNTAX,
+            Self::BAD_UNIT,
+            Self::BAD_PAYLOAD,
+            Self::BAD_FORMAT,
+            Self::DB_OUT_OF_RANGE,
+        ]
+        .iter()
+        .any(|kind| self.0.starts_with(kind.as_str()))
     }
 
     /// The whole text.

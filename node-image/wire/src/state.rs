@@ -19,6 +19,12 @@ pub fn revision_of(text: &str) -> &str {
     named.unwrap_or_default()
 }
 
+/// Starts [`NodeState::disk_fault`] after a failed snapshot. A wire token: it never changes.
+pub const SNAPSHOT_FAULT: &str = "cannot save a snapshot";
+
+/// The same after a failed rewrite of the append-only file.
+pub const REWRITE_FAULT: &str = "cannot rewrite";
+
 /// A node's own view, taken in one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

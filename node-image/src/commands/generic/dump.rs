@@ -46,16 +46,14 @@ fn is_recent(payload: &[u8]) -> bool {
 /// The RESTORE error for an unreadable payload.
 fn refusal(error: RdbError, key: &[u8], payload: &[u8]) -> CommandError {
     match error.problem {
-        Problem::Version(_) | Problem::Checksum => {
-            CommandError::new("ERR DUMP payload version or checksum are wrong")
-        }
+        Problem::Version(_) | Problem::Checksum => CommandError::BAD_PAYLOAD,
         problem @ Problem::Type { .. } => CommandError::text(format!(
             "ERR {problem}, for key '{:.128}'",
             key.escape_ascii().to_string()
         )),
         problem => {
             tracing::warn!("{} integrity check failed: {problem}", form_name(payload));
-            CommandError::new("ERR Bad data format")
+            CommandError::BAD_FORMAT
         }
     }
 }

@@ -12,9 +12,7 @@ use crate::engine::keyspace::access::{CommandResult, DONE};
 pub(super) fn unit(arg: &[u8]) -> Result<f64, CommandError> {
     const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
     let found = UNITS.iter().find(|(name, _)| is_word(arg, name));
-    found
-        .map(|(_, metres)| *metres)
-        .ok_or(CommandError::new("ERR unsupported unit provided. please use M, KM, FT, MI"))
+    found.map(|(_, metres)| *metres).ok_or(CommandError::BAD_UNIT)
 }
 
 /// The coordinates of a member.

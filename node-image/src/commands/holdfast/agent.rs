@@ -103,8 +103,7 @@ pub(super) fn scan(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> CommandResult {
 
 fn database(ctx: &Ctx<'_>, arg: &[u8]) -> Result<usize, CommandError> {
     let db = usize::try_from(integer(arg)?).ok();
-    db.filter(|db| *db < ctx.core.store.config().databases)
-        .ok_or(CommandError::new("ERR DB index is out of range"))
+    db.filter(|db| *db < ctx.core.store.config().databases).ok_or(CommandError::DB_OUT_OF_RANGE)
 }
 
 /// `HOLDFAST LOAD-END`

@@ -53,15 +53,7 @@ fn may_change_data(args: &[&[u8]]) -> bool {
 
 /// Whether a request failed because this node lacks something, and not because of its data.
 fn is_unsupported(name: &[u8], error: &CommandError) -> bool {
-    let starts = [
-        "ERR unknown",
-        "ERR unsupported",
-        "ERR syntax",
-        "ERR DUMP",
-        "ERR Bad data",
-        "ERR DB index",
-    ];
-    starts.iter().any(|start| error.as_str().starts_with(start))
+    error.is_unsupported()
         || name.eq_ignore_ascii_case(b"function")
         || name.eq_ignore_ascii_case(b"exec")
 }

@@ -27,6 +27,7 @@ use crate::engine::scripting::functions::Existing;
 use crate::engine::standalone::is_unavailable_to;
 use crate::engine::{durability, replication};
 use crate::messages::bus::ToBus;
+use crate::messages::reply::CommandError;
 
 /// Time for loading between two turns of the event loop.
 const TURN_BUDGET: Duration = Duration::from_millis(10);
@@ -68,6 +69,24 @@ pub enum BootError {
     /// The content is not valid for this node.
     #[error("{0}")]
     Content(String),
+}
+
+/// Why an item of a data file cannot be applied.
+#[derive(Debug, thiserror::Error)]
+enum ItemError {
+    #[error(
+        "the data contains database {0}, which this node does not have; check `databases` and \
+         `cluster-enabled`"
+    )]
+    Database(usize),
+    #[error("duplicate key '{0}'")]
+    DuplicateKey(String),
+    #[error("Unknown command '{0}' reading the append only file")]
+    UnknownCommand(String),
+    #[error("a '{name}' command in the append only file failed: {}", .error.as_str())]
+    Command { name: String, error: CommandError },
+    #[error("failed to load a function library: {}", .0.as_str())]
+    Library(CommandError),
 }
 
 /// From now until the files are loaded, nothing writes them or schedules that.
@@ -194,7 +213,7 @@ fn read(
                 let end = end.filter(|_| matches!(loaded, Loaded::Command(_)));
                 take(core, loaded, over).map_err(|why| {
                     let advice = advice(&why, ahead.last_file().zip(end));
-                    BootError::Content(why + &advice)
+                    BootError::Content(format!("{why}{advice}"))
                 })?;
             }
             if turned.elapsed() >= TURN_BUDGET {
@@ -225,8 +244,8 @@ fn key_of(loaded: &Loaded) -> Option<&[u8]> {
 
 /// Explains how to start without a failing command. Only for the last file, because truncating an
 /// earlier one would leave a gap.
-fn advice(why: &str, place: Option<(&Path, u64)>) -> String {
-    if why.ends_with("DB index is out of range") {
+fn advice(why: &ItemError, place: Option<(&Path, u64)>) -> String {
+    if matches!(why, ItemError::Command { error, .. } if *error == CommandError::DB_OUT_OF_RANGE) {
         return "; check `databases` and `cluster-enabled`".to_owned();
     }
     let Some((path, end)) = place else { return String::new() };
@@ -238,7 +257,7 @@ fn advice(why: &str, place: Option<(&Path, u64)>) -> String {
     )
 }
 
-fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String> {
+fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), ItemError> {
     let delay_us = core.config.int(Name::KeyLoadDelay).max(0) as u64;
     if delay_us > 0 {
         std::thread::sleep(Duration::from_micros(delay_us));
@@ -247,13 +266,10 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
         Loaded::Entry { db, key, value, expires_at_ms, usage } => {
             let db = db as usize;
             if db != 0 && !core.open_database(core.loader_client, db) {
-                return Err(format!(
-                    "the data contains database {db}, which this node does not have; check \
-                     `databases` and `cluster-enabled`"
-                ));
+                return Err(ItemError::Database(db));
             }
             if over == LoadTarget::Kept && core.store.contains(db, &key, core.now_ms) {
-                return Err(format!("duplicate key '{}'", key.escape_ascii()));
+                return Err(ItemError::DuplicateKey(key.escape_ascii().to_string()));
             }
             if expires_at_ms.is_some_and(|at_ms| at_ms < core.now_ms as u64) && is_primary(core) {
                 leave_out(core, db, key);
@@ -269,20 +285,20 @@ fn take(core: &mut Core, loaded: Loaded, over: LoadTarget) -> Result<(), String>
         Loaded::Command(args) => {
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             core.apply_loaded(&args).map_err(|error| {
-                let name = args.first().copied().unwrap_or_default().escape_ascii();
-                if error.as_str().starts_with("ERR unknown command") {
-                    return format!("Unknown command '{name}' reading the append only file");
+                let name = args.first().copied().unwrap_or_default().escape_ascii().to_string();
+                let translated = core.config.renamed.translated(&args).unwrap_or_default();
+                let original = translated.as_ref().unwrap_or(&args).first();
+                match original.and_then(|name| core.commands.find(name)) {
+                    Some(_) => ItemError::Command { name, error },
+                    None => ItemError::UnknownCommand(name),
                 }
-                format!("a '{name}' command in the append only file failed: {}", error.as_str())
             })?;
         }
         Loaded::Libraries(sources) => {
             let existing =
                 if over == LoadTarget::Merge { Existing::Replace } else { Existing::Keep };
             let loaded = core.functions.put(&core.config, &sources, existing, Origin::Load);
-            loaded.map_err(|error| {
-                format!("failed to load a function library: {}", error.as_str())
-            })?;
+            loaded.map_err(ItemError::Library)?;
         }
         // A later reload (DEBUG LOADAOF) adds nothing to the log.
         Loaded::Log { begin, bytes } if is_loading(core) => core.log.restore(begin, &bytes),

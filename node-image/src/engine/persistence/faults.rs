@@ -1,5 +1,7 @@
 //! Disk faults on the command thread: the error for writers, and the status for other threads.
 
+use holdfast_wire::state::{REWRITE_FAULT, SNAPSHOT_FAULT};
+
 use super::rewrite::outgrown;
 use super::save;
 use crate::base::stats::disk_status::DiskFault;
@@ -67,12 +69,12 @@ fn fault(core: &Core) -> Option<DiskFault> {
     if let Some(error) = core.persistence.save.error()
         && !core.config.save_points().is_empty()
     {
-        return fault(format!("cannot save a snapshot: {error}"), save::refuses_write(core));
+        return fault(format!("{SNAPSHOT_FAULT}: {error}"), save::refuses_write(core));
     }
     let aof = &core.persistence.aof;
     let error = aof.rewrite_error.as_ref().filter(|_| core.config.yes(Name::Appendonly))?;
     if super::lacks_first_base(core) || outgrown(aof, &core.config) {
-        return fault(format!("cannot rewrite the append-only file: {error}"), false);
+        return fault(format!("{REWRITE_FAULT} the append-only file: {error}"), false);
     }
     None
 }

@@ -193,6 +193,12 @@ impl Functions {
         Ok(name)
     }
 
+    /// For a library that failed to load: whether the cause is a library or function name in use.
+    pub fn is_name_conflict(&self, config: &Config, source: &[u8]) -> bool {
+        header::of_library(source).is_ok_and(|head| self.libraries.contains_key(&head.name))
+            || Self::default().load(config, source, false, Origin::Load).is_ok()
+    }
+
     /// Loads several libraries atomically.
     pub fn put<S: AsRef<[u8]>>(
         &mut self,
