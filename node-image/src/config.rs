@@ -189,6 +189,11 @@ impl Config {
         self.text(Name::HoldfastDurability) == "sync" && !self.yes(Name::HoldfastArbiter)
     }
 
+    /// Whether the operator runs this node.
+    pub(crate) fn is_managed(&self) -> bool {
+        !self.text(Name::HoldfastClusterId).is_empty()
+    }
+
     /// Fails if durable mode is on without a setting that it depends on.
     pub(crate) fn check_durability(&self) -> Result<(), DurabilityNeeds> {
         let needs = [

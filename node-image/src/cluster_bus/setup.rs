@@ -180,7 +180,7 @@ fn build(
 
 fn restore_node(shared: &Shared, config: &Config) -> Result<Node, StartError> {
     let path = Path::new(config.text(Name::Dir)).join(config.text(Name::ClusterConfigFile));
-    let is_managed = !config.text(Name::HoldfastClusterId).is_empty();
+    let is_managed = config.is_managed();
     if is_managed {
         crate::disk::nodes_conf::repair(&path).map_err(system("repair nodes.conf"))?;
     }
@@ -270,7 +270,7 @@ pub(super) fn cluster_config(shared: &Shared) -> ClusterConfig {
         replica_no_failover: config.yes(Name::ClusterReplicaNoFailover),
         migration_barrier: number(Name::ClusterMigrationBarrier),
         allow_replica_migration: config.yes(Name::ClusterAllowReplicaMigration),
-        retains_unmoved_keys: !config.text(Name::HoldfastClusterId).is_empty(),
+        retains_unmoved_keys: config.is_managed(),
         repl_ping_period_ms: number(Name::ReplPingReplicaPeriod) * 1000,
         ..ClusterConfig::default()
     }

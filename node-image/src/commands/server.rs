@@ -201,8 +201,7 @@ fn check_flush_options(args: &[&[u8]]) -> Result<(), CommandError> {
 fn flushall(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     check_flush_options(args)?;
     migration::before_flush(ctx.core)?;
-    ctx.core.touched_all(None);
-    ctx.core.store.flush_all();
+    ctx.core.flush_keys(None);
     give_back_some(ctx, args);
     ctx.core.invalidate_all();
     // Propagate the flush even if this node was empty: replicas may still hold keys.
@@ -216,8 +215,7 @@ fn flushdb(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, CommandError> {
     check_flush_options(args)?;
     migration::before_flush(ctx.core)?;
     let db = ctx.db;
-    ctx.core.touched_all(Some(db));
-    ctx.core.store.flush_db(db);
+    ctx.core.flush_keys(Some(db));
     give_back_some(ctx, args);
     ctx.core.invalidate_all();
     ctx.effect_verbatim();

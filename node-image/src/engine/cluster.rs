@@ -138,8 +138,7 @@ fn on_pause(core: &mut Core, pause: Pause) {
 /// The flush is an effect like any other: the append-only file must not bring the keys back, and
 /// a replica of this node must not keep them.
 fn flush_all(core: &mut Core) {
-    core.touched_all(None);
-    core.store.flush_all();
+    core.flush_keys(None);
     core.replication.held.flushed();
     core.invalidate_all();
     core.record_own_flush();

@@ -383,6 +383,15 @@ impl Core {
         self.migrations.locks.touched(db, key);
     }
 
+    /// Removes all keys of a database, or of all databases, and signals the change.
+    pub(crate) fn flush_keys(&mut self, db: Option<usize>) {
+        self.touched_all(db);
+        match db {
+            Some(db) => self.store.flush_db(db),
+            None => self.store.flush_all(),
+        };
+    }
+
     /// All keys of a database are about to be removed or replaced (FLUSHDB, a new snapshot), or
     /// have just arrived (SWAPDB). `None` means all databases. A missing key has not changed. An
     /// expired key counts as present: WATCH removes expired keys, so it expired after the WATCH.

@@ -28,6 +28,20 @@ pub fn add(lua: &Lua, libraries: &Table) -> mlua::Result<()> {
     libraries.set("struct", struct_pack::table(lua)?)
 }
 
+/// The number of a table's keys, and the highest one (or 0) if all are positive integers.
+fn count_keys(table: &Table) -> mlua::Result<(usize, Option<i64>)> {
+    let (mut count, mut highest) = (0, Some(0));
+    table.for_each(|key: Value, _: bool| {
+        count += 1;
+        highest = match key {
+            Value::Integer(at) if at > 0 => highest.map(|highest| at.max(highest)),
+            _ => None,
+        };
+        Ok(())
+    })?;
+    Ok((count, highest))
+}
+
 /// The replacements for functions of Lua's `string` library.
 pub fn text(lua: &Lua) -> mlua::Result<Table> {
     text::table(lua)

@@ -8,15 +8,8 @@ use crate::nodes::{Cluster, Server};
 
 /// Bytes that look random and are the same in each run.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    (0..len)
-        .map(|_| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            (state >> 32) as u8
-        })
-        .collect()
+    let mut next = holdfast_testkit::xorshift(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+    (0..len).map(|_| (next() >> 32) as u8).collect()
 }
 
 fn pour(port: u16, bytes: &[u8]) {

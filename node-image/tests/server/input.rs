@@ -11,14 +11,8 @@ use crate::harness::{Client, Node, eventually, info, text};
 
 /// Bytes that look random and are the same in every run.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
-    let mut state = seed | 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        (state >> 24) as u8
-    };
-    (0..len).map(|_| next()).collect()
+    let mut next = holdfast_testkit::xorshift(seed);
+    (0..len).map(|_| (next() >> 24) as u8).collect()
 }
 
 #[test]

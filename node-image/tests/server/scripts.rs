@@ -231,13 +231,8 @@ fn noise(seed: u64) -> String {
         "KEYS",
         "\n",
     ];
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state as usize
-    };
+    let mut next = holdfast_testkit::xorshift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let mut next = || next() as usize;
     let count = next() % 40;
     if seed.is_multiple_of(5) {
         return (0..count).map(|_| char::from((next() % 128) as u8)).collect();

@@ -58,3 +58,14 @@ pub fn free_port() -> u16 {
     let mut ports = numbers.map(|number| 12_000 + (number % PORTS) as u16);
     ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a port is free")
 }
+
+/// Numbers that look random and are the same in every run (xorshift64).
+pub fn xorshift(seed: u64) -> impl FnMut() -> u64 {
+    let mut state = seed | 1;
+    move || {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        state
+    }
+}

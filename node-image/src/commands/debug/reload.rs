@@ -21,14 +21,15 @@ pub(super) fn reload(ctx: &mut Ctx<'_>, args: &[&[u8]]) -> Result<Outcome, Comma
         saved.map_err(|error| CommandError::text(format!("ERR {error}")))?;
     }
     let core = &mut *ctx.core;
-    core.touched_all(None);
-    core.invalidate_all();
     let mut libraries = None;
     if flushes {
-        core.store.flush_all();
+        core.flush_keys(None);
         libraries = Some(std::mem::take(&mut core.functions));
         over = LoadTarget::Nothing;
+    } else {
+        core.touched_all(None);
     }
+    core.invalidate_all();
     if let Err(error) = boot::reload_snapshot(core, over) {
         if let Some(libraries) = libraries {
             core.functions = libraries;

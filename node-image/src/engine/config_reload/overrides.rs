@@ -33,8 +33,8 @@ pub(super) struct Overrides {
     writer: Option<Sender<String>>,
 }
 
-fn is_managed(config: &Config) -> bool {
-    config.yes(Name::FollowConfigFile) && !config.text(Name::HoldfastClusterId).is_empty()
+fn follows_operator(config: &Config) -> bool {
+    config.yes(Name::FollowConfigFile) && config.is_managed()
 }
 
 fn path(config: &Config) -> PathBuf {
@@ -43,7 +43,7 @@ fn path(config: &Config) -> PathBuf {
 
 /// Why a client may not give a directive this value.
 pub(crate) fn refusal(core: &Core, directive: &Directive, value: &str) -> Option<String> {
-    let file = Some(&core.followed.last).filter(|file| is_managed(file))?;
+    let file = Some(&core.followed.last).filter(|file| follows_operator(file))?;
     if let Some(why) = why_owned(directive.id) {
         return Some(format!("the operator owns this directive: {why}"));
     }
@@ -88,7 +88,7 @@ pub(super) fn on_file_change(core: &mut Core) {
 
 /// Applies and saves the known and the new overrides that are allowed.
 fn merge(core: &mut Core, new: Values) {
-    if !is_managed(&core.config) {
+    if !follows_operator(&core.config) {
         return;
     }
     let mut values = core.followed.overrides.values.clone();

@@ -12,7 +12,6 @@ use holdfast_wire::slot::{Slot, SlotSet, key_slot};
 use holdfast_wire::state::{OpenSlots, SlotMark};
 
 use super::lost_slots;
-use crate::config::Name;
 use crate::engine::core::Core;
 use crate::messages::bus::{Asker, ToBus};
 use crate::messages::reply::CommandError;
@@ -45,7 +44,7 @@ pub(super) fn cron(core: &mut Core) {
     let was_load_checked = last.is_load_checked;
     // Such keys may be the last copy. The operator decides.
     let is_orphaned = core.shared.bus.state().has_orphaned_data();
-    if !is_replica && !is_orphaned && is_managed(core) {
+    if !is_replica && !is_orphaned && core.config.is_managed() {
         if !was_load_checked {
             discard_stale_keys(core);
         }
@@ -56,10 +55,6 @@ pub(super) fn cron(core: &mut Core) {
     let clean_under = report.is_empty().then(|| Arc::clone(&core.routing));
     core.migrations.last_report = LastReport { at_ms: now_ms, clean_under, is_load_checked };
     core.shared.resharding.report.store(Some(Arc::new(report)));
-}
-
-fn is_managed(core: &Core) -> bool {
-    !core.config.text(Name::HoldfastClusterId).is_empty()
 }
 
 /// A file that is older than a migration still has the keys that moved away, including those that
@@ -109,7 +104,7 @@ fn misplaced(core: &Core, slots: &SlotSet) -> SlotSet {
 /// A slot migration begins by emptying its slots on the target. It is refused if that would delete
 /// misplaced keys that the operator will move back to their slot's owner.
 pub(super) fn refuse_misplaced(core: &Core, slots: &SlotSet) -> Result<(), CommandError> {
-    match misplaced(core, slots).iter().next().filter(|_| is_managed(core)) {
+    match misplaced(core, slots).iter().next().filter(|_| core.config.is_managed()) {
         Some(slot) => Err(CommandError::text(format!(
             "ERR slot {slot} has keys here from a manual reshard; retry once the operator has \
              repaired it"

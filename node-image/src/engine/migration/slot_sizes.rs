@@ -8,7 +8,6 @@ use holdfast_cluster::SlotMap;
 use holdfast_wire::slot::SlotSet;
 use holdfast_wire::slot_sizes::SlotSizes;
 
-use crate::config::Name;
 use crate::engine::core::Core;
 use crate::messages::shared::resharding::MeasuredSlots;
 
@@ -30,7 +29,7 @@ pub(super) fn cron(core: &mut Core) {
     let is_same = last.routing.as_ref().is_some_and(|map| Arc::ptr_eq(map, &core.routing));
     if is_same && now_ms.saturating_sub(last.at_ms) < INTERVAL_MS
         || core.shared.stats.loading.get() != 0
-        || core.config.text(Name::HoldfastClusterId).is_empty()
+        || !core.config.is_managed()
     {
         return;
     }

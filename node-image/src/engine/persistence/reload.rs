@@ -35,8 +35,7 @@ pub(super) fn reload(core: &mut Core, asked: Vec<AnswerToken>) {
         // The AOF was deleted. Do not replace the data with an empty dataset.
         Err("there is no append only file to load".to_owned())
     } else if written.recv_timeout(TIMEOUT) == Ok(true) {
-        core.touched_all(None);
-        core.store.flush_all();
+        core.flush_keys(None);
         let libraries = std::mem::take(&mut core.functions);
         let result = boot::reload_set(core).map_err(|error| error.to_string());
         if result.is_err() {

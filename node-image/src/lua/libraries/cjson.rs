@@ -301,21 +301,10 @@ impl Writer<'_> {
 
     /// The highest index when the table is an array.
     fn array_len(&self, table: &Table) -> mlua::Result<Option<i64>> {
-        let (mut highest, mut count, mut is_array) = (0, 0, true);
-        table.for_each(|key: Value, _: bool| {
-            count += 1;
-            match key {
-                Value::Integer(at) if at > 0 => highest = at.max(highest),
-                _ => is_array = false,
-            }
-            Ok(())
-        })?;
-        if !is_array {
-            return Ok(None);
-        }
+        let (count, Some(highest)) = super::count_keys(table)? else { return Ok(None) };
         let options = self.options;
         if options.sparse_ratio > 0
-            && highest > count * options.sparse_ratio
+            && highest > count as i64 * options.sparse_ratio
             && highest > options.sparse_safe
         {
             if options.sparse_convert {

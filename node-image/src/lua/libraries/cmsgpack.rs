@@ -56,16 +56,8 @@ impl Writer<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        let (mut count, mut highest, mut is_array) = (0_usize, 0, true);
-        table.for_each(|key: Value, _: bool| {
-            count += 1;
-            match key {
-                Value::Integer(at) if at > 0 => highest = at.max(highest),
-                _ => is_array = false,
-            }
-            Ok(())
-        })?;
-        if is_array && usize::try_from(highest) == Ok(count) {
+        let (count, highest) = super::count_keys(table)?;
+        if highest == Some(count as i64) {
             write_count(&mut self.out, count, 0x90, 0xdc);
             for at in 1..=count {
                 self.value(&table.raw_get::<Value>(at)?, depth + 1)?;

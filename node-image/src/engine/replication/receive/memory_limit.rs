@@ -53,8 +53,7 @@ fn discard(core: &mut Core) {
         "MASTER <-> REPLICA sync: discarding the old data to stay within the memory limit. This \
          replica has no data until its full synchronization completes."
     );
-    core.touched_all(None);
-    core.store.flush_all();
+    core.flush_keys(None);
     core.invalidate_all();
     core.replication.held.flushed();
     // No primary may continue the old stream on top of the empty store.
