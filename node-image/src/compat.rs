@@ -273,4 +273,27 @@ mod methods {
             self.apply_rule(table::get(), allow, what)
         }
     }
+
+    #[doc(hidden)]
+    impl crate::engine::dispatch::context::Ctx<'_> {
+        pub fn effect_in<A: AsRef<[u8]>>(&mut self, db: usize, args: &[A]) {
+            self.core.record_effect(self.origin, db, args);
+        }
+    }
+
+    #[doc(hidden)]
+    impl crate::server::EventLoop {
+        pub fn stop_listening(&mut self, core: &mut Core) {
+            if let Some(mut socket) = core.unix_socket.take()
+                && let Err(error) = core.registry.deregister(&mut socket.listener)
+            {
+                tracing::debug!("failed to stop listening: {error}");
+            }
+            for (mut listener, _) in std::mem::take(&mut core.listeners) {
+                if let Err(error) = core.registry.deregister(&mut listener) {
+                    tracing::debug!("failed to stop listening: {error}");
+                }
+            }
+        }
+    }
 }

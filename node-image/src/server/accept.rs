@@ -39,20 +39,6 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Stops accepting connections.
-    pub fn stop_listening(&mut self, core: &mut Core) {
-        if let Some(mut socket) = core.unix_socket.take()
-            && let Err(error) = core.registry.deregister(&mut socket.listener)
-        {
-            tracing::debug!("failed to stop listening: {error}");
-        }
-        for (mut listener, _) in std::mem::take(&mut core.listeners) {
-            if let Err(error) = core.registry.deregister(&mut listener) {
-                tracing::debug!("failed to stop listening: {error}");
-            }
-        }
-    }
-
     /// Adds a connection that was created elsewhere, by a test or a fuzz target.
     pub fn take_in(&mut self, core: &mut Core, socket: mio::net::UnixStream) {
         let name = "made elsewhere:0";

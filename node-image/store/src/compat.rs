@@ -1,4 +1,4 @@
-//! Paths that were public in 0.1.0 and have since been renamed. New code must not use them.
+//! Paths that were public in 0.1.0 and are now renamed or unused. New code must not use them.
 
 #![allow(missing_docs, reason = "aliases only")]
 
@@ -9,4 +9,11 @@ pub mod cut {
         SnapshotEntry as CutEntry, SnapshotFilter as CutFilter, SnapshotId as CutId,
         SnapshotProgress as CutProgress,
     };
+}
+
+#[doc(hidden)]
+impl crate::listpack::Builder {
+    pub fn len_bytes(&self) -> usize {
+        self.bytes.len() + 1
+    }
 }

@@ -63,7 +63,7 @@ pub fn canonical_integer(bytes: &[u8]) -> Option<i64> {
 /// Builds a listpack from its first element to its last.
 #[derive(Debug, Clone)]
 pub struct Builder {
-    bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
     count: usize,
 }
 
@@ -83,11 +83,6 @@ impl Builder {
     pub fn push_element(&mut self, element: Element<'_>) {
         write_entry(&mut self.bytes, element);
         self.count += 1;
-    }
-
-    /// The size that the listpack would have if finished now.
-    pub fn len_bytes(&self) -> usize {
-        self.bytes.len() + 1
     }
 
     /// Number of elements so far.

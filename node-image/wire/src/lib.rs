@@ -5,6 +5,7 @@
 #[deny(clippy::indexing_slicing)]
 pub mod backup_agent;
 pub mod bus;
+mod compat;
 pub mod crc16;
 pub mod durability;
 #[deny(clippy::indexing_slicing)]

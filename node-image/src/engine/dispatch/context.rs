@@ -107,11 +107,6 @@ impl Ctx<'_> {
         self.effect(&[removal_verb(self.core, directive).as_bytes(), key]);
     }
 
-    /// Like [`Ctx::effect`], in another database (MOVE, COPY DB).
-    pub fn effect_in<A: AsRef<[u8]>>(&mut self, db: usize, args: &[A]) {
-        self.core.record_effect(self.origin, db, args);
-    }
-
     /// Signals that the key was written, deleted or expired. Transactions that watch it fail, and
     /// clients blocked on it are retried when this unit of work ends.
     pub fn touched(&mut self, key: &[u8]) {

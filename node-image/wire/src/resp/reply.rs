@@ -207,13 +207,7 @@ impl ReplyBuf {
         }
     }
 
-    /// Like [`ReplyBuf::array_at`] for a set.
-    pub fn set_at(&mut self, mark: Mark, len: usize) {
-        let kind = if self.is_resp3() { b'~' } else { b'*' };
-        self.header_at(mark, kind, len);
-    }
-
-    fn header_at(&mut self, mark: Mark, kind: u8, len: usize) {
+    pub(crate) fn header_at(&mut self, mark: Mark, kind: u8, len: usize) {
         if !self.has_room(FRAME_BYTES) {
             return;
         }
