@@ -31,13 +31,32 @@ pub(crate) struct Announced {
     pub(crate) until: Option<Ticket>,
 }
 
+/// Decides whether and how the next text of nodes.conf is written.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ConfText {
+    last: String,
+    needs_whole: bool,
+}
+
+impl ConfText {
+    /// The next text is written even if it is unchanged.
+    pub(crate) fn invalidate(&mut self) {
+        self.last.clear();
+    }
+
+    /// The next text is durable only once it is in nodes.conf itself, not just in the journal.
+    pub(crate) fn require_whole(&mut self) {
+        self.needs_whole = true;
+    }
+}
+
 impl Node {
     /// Requests that the current state be persisted.
     pub(crate) fn persist(&mut self) {
         let text = nodes_conf::print(self);
         let next = self.next_ticket();
-        let whole = std::mem::take(&mut self.save_whole);
-        if text == self.saved_text && !whole {
+        let whole = std::mem::take(&mut self.conf_text.needs_whole);
+        if text == self.conf_text.last && !whole {
             // The text is unchanged, so waiters use the earlier ticket that has the same text.
             let last = Some(self.ticket).filter(|ticket| *ticket > self.durable);
             let waiting = self.out.send.iter_mut().map(|send| &mut send.after);
@@ -51,7 +70,7 @@ impl Node {
         self.ticket = next;
         self.settle_gate(Some(next));
         let numbered = nodes_conf::numbered(&text, next);
-        self.saved_text = text;
+        self.conf_text.last = text;
         self.out.persist = Some(Persist { ticket: next, text: numbered, whole });
     }
 

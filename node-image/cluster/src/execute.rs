@@ -49,8 +49,11 @@ impl Node {
 
     pub(crate) fn execute(&mut self, command: ClusterCommand, facts: CommandFacts) -> Outcome {
         // Regular pings would take long to reach every member.
-        self.has_news |= self.has_many_peers()
-            && matches!(command, ClusterCommand::AddSlots(_) | ClusterCommand::ReplicateNoOne);
+        if self.has_many_peers()
+            && matches!(command, ClusterCommand::AddSlots(_) | ClusterCommand::ReplicateNoOne)
+        {
+            self.news.note();
+        }
         match command {
             ClusterCommand::AddSlots(_)
             | ClusterCommand::SetSlots { .. }
@@ -95,7 +98,7 @@ impl Node {
             }
             ClusterCommand::SaveConfig => {
                 self.save = true;
-                self.save_whole = true;
+                self.conf_text.require_whole();
                 Ok(Reply::Ok)
             }
             other => self.query(other, facts.door),
@@ -387,11 +390,10 @@ impl Node {
         self.health = Health::default();
         self.electorate = Electorate::default();
         self.lame = false;
-        self.had_slots_at_start = false;
         self.shard = ShardId(self.rng.bytes());
         if hard {
             self.id = NodeId(self.rng.bytes());
-            self.save_whole = true;
+            self.conf_text.require_whole();
             self.current_epoch = 0;
             self.config_epoch = 0;
             self.last_vote_epoch = 0;

@@ -176,7 +176,9 @@ impl Node {
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         self.forgotten.remove(&id);
         // A node with no peers need not announce the one it met: the others already know that one.
-        self.has_news |= !self.peers.is_empty();
+        if !self.peers.is_empty() {
+            self.news.note();
+        }
         self.peers.insert(id, peer);
         self.note_growth();
         if let Some(entry) = self.links.get_mut(&link) {

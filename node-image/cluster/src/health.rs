@@ -23,10 +23,16 @@ pub(crate) struct Health {
     pub(crate) is_primary_gone: bool,
     /// The state has been ok in this incarnation, so clients may hold an older view.
     served: bool,
+    /// nodes.conf listed slots of ours at startup, with the same consequence.
+    had_slots_at_start: bool,
     minority_at: Option<Millis>,
 }
 
 impl Health {
+    pub(crate) fn new(had_slots_at_start: bool) -> Self {
+        Self { had_slots_at_start, ..Self::default() }
+    }
+
     /// The node has just replaced its primary with a new epoch. No newer claim on its slots can
     /// exist, so there is nothing to wait for.
     pub(crate) fn promoted(&mut self) {
@@ -54,7 +60,7 @@ impl Node {
         let majority = self.votes_missing(&voters.iter().copied()) == 0;
         let is_covered = self.slots.is_complete() && owners_gone == 0;
         // Only a node that served, in this incarnation or the last, has clients with an old view.
-        if !majority && (self.health.served || self.had_slots_at_start) {
+        if !majority && (self.health.served || self.health.had_slots_at_start) {
             self.health.minority_at = Some(now);
         }
         let ok = majority && (is_covered || !self.config.require_full_coverage);
@@ -71,7 +77,7 @@ impl Node {
             let most = if leases || self.slots.size() < 3 { least } else { most };
             let rejoin_ms = self.config.node_timeout_ms.clamp(least, most);
             let rejoining = self.health.minority_at.is_some_and(|at| now.since(at) < rejoin_ms);
-            let starting = self.had_slots_at_start
+            let starting = self.health.had_slots_at_start
                 && self.started.is_some_and(|at| now.since(at) < START_DELAY_MS);
             if rejoining || starting {
                 return;

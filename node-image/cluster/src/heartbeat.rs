@@ -27,6 +27,26 @@ const NEWS_MAX: usize = 32;
 /// A gossiped PONG time may be this far in the future, because clocks differ.
 const CLOCK_SKEW_MS: u64 = 500;
 
+/// Whether a new member or a change of this node is still to be announced to the others.
+#[derive(Debug, Clone)]
+pub(crate) struct News {
+    is_pending: bool,
+    /// When such news was last broadcast.
+    announced: Millis,
+}
+
+impl Default for News {
+    fn default() -> Self {
+        Self { is_pending: false, announced: Millis(1) }
+    }
+}
+
+impl News {
+    pub(crate) fn note(&mut self) {
+        self.is_pending = true;
+    }
+}
+
 impl Node {
     /// Pings a member if its link is connected.
     pub(crate) fn ping(&mut self, id: NodeId) {
@@ -145,16 +165,16 @@ impl Node {
 
     /// Announces the members that joined, and changes of this node, since the last cron run.
     pub(crate) fn announce_news(&mut self) {
-        if self.has_news {
+        if self.news.is_pending {
             self.broadcast_pong();
-            (self.has_news, self.announced) = (false, self.now);
+            (self.news.is_pending, self.news.announced) = (false, self.now);
         }
     }
 
     fn choose_gossip(&mut self, to: Option<NodeId>) -> Vec<Gossip> {
         let now_s = |moment: Millis| (moment.0 / 1000) as u32;
         // More members may have joined at once than an ordinary heartbeat reports.
-        let announces = to.is_none() && self.has_news && self.peers.len() > NEWS_MAX;
+        let announces = to.is_none() && self.news.is_pending && self.peers.len() > NEWS_MAX;
         let mut news: Vec<NodeId> = Vec::new();
         let mut by_lot: Vec<NodeId> = Vec::new();
         let mut chosen: Vec<NodeId> = Vec::new();
@@ -168,7 +188,7 @@ impl Node {
                 |at: Millis| now_s(self.now) <= now_s(at.plus(self.config.node_timeout_ms));
             if !peer.well()
                 || peer.cleared.is_some_and(cleared)
-                || announces && peer.joined >= self.announced
+                || announces && peer.joined >= self.news.announced
             {
                 chosen.push(*id);
             } else if peer.is_newcomer(self.now, NEWS_MS) {

@@ -17,13 +17,14 @@ use holdfast_wire::slot::{Slot, SlotSet};
 
 use crate::config::{ClientListener, Config};
 use crate::counters::Counters;
-use crate::durability_gate::Announced;
+use crate::durability_gate::{Announced, ConfText};
 use crate::election::{Election, LastVote};
 use crate::electorate::Electorate;
 use crate::event::{Event, LinkId, Millis, ReplicationFacts, Ticket};
 use crate::failure::Suspicions;
 use crate::failure_detector::{MembershipGrowth, ProbeClock};
 use crate::health::Health;
+use crate::heartbeat::News;
 use crate::in_sync::InSync;
 use crate::lease::Leases;
 use crate::manual_failover::{ManualFailover, Shutdown};
@@ -55,7 +56,7 @@ pub struct Node {
     pub(crate) awake: ProbeClock,
     pub(crate) growth: MembershipGrowth,
     pub(crate) started: Option<Millis>,
-    pub(crate) next_cron: Millis,
+    next_cron: Millis,
     pub(crate) cron_runs: u64,
     pub(crate) out: Ready,
 
@@ -65,10 +66,7 @@ pub struct Node {
     pub(crate) handshakes: BTreeMap<SocketAddr, Handshake>,
     pub(crate) links: SortedMap<LinkId, Link>,
     pub(crate) links_opened: u64,
-    /// A new member or a change of this node has not yet been announced to the others.
-    pub(crate) has_news: bool,
-    /// When such news was last broadcast.
-    pub(crate) announced: Millis,
+    pub(crate) news: News,
     /// Some link may lead to an ignored incarnation of a node; see `incarnations.rs`.
     pub(crate) has_unheard_incarnations: bool,
     pub(crate) suspicions: Suspicions,
@@ -92,8 +90,6 @@ pub struct Node {
     pub(crate) facts: ReplicationFacts,
     pub(crate) terms: Terms,
     pub(crate) lame: bool,
-    /// nodes.conf listed slots of ours at startup, so clients may hold an older view.
-    pub(crate) had_slots_at_start: bool,
     pub(crate) health: Health,
     pub(crate) leases: Leases,
     pub(crate) electorate: Electorate,
@@ -105,9 +101,7 @@ pub struct Node {
 
     pub(crate) save: bool,
     pub(crate) reroute: bool,
-    pub(crate) saved_text: String,
-    /// The next text is durable only once it is in nodes.conf itself, not just in the journal.
-    pub(crate) save_whole: bool,
+    pub(crate) conf_text: ConfText,
     pub(crate) ticket: Ticket,
     pub(crate) durable: Ticket,
     pub(crate) disk_failed: Option<Millis>,
@@ -135,7 +129,7 @@ impl Node {
             _ => Saved { id: NodeId(rng.bytes()), ..Saved::default() },
         };
         Ok(Self {
-            had_slots_at_start: saved.slots.has_slots(saved.id),
+            health: Health::new(saved.slots.has_slots(saved.id)),
             ip: config.announce_ip,
             cluster: saved.cluster.or(config.cluster_id),
             config,
@@ -153,8 +147,7 @@ impl Node {
             handshakes: BTreeMap::new(),
             links: SortedMap::default(),
             links_opened: 0,
-            has_news: false,
-            announced: Millis(1),
+            news: News::default(),
             has_unheard_incarnations: false,
             suspicions: Suspicions::default(),
             forgotten: BTreeMap::new(),
@@ -173,7 +166,6 @@ impl Node {
             facts: ReplicationFacts::default(),
             terms: Terms::of(saved.has_foreign_data, saved.has_orphaned_data),
             lame: false,
-            health: Health::default(),
             leases: Leases::of(saved.entering, saved.predecessor),
             electorate: Electorate::of(saved.voters),
             in_sync: saved.in_sync,
@@ -183,8 +175,7 @@ impl Node {
             counters: Counters::default(),
             save: true,
             reroute: true,
-            saved_text: String::new(),
-            save_whole: false,
+            conf_text: ConfText::default(),
             ticket: Ticket(saved.edition),
             durable: Ticket(saved.edition),
             disk_failed: None,
@@ -324,7 +315,7 @@ impl Node {
         if self.disk_failed.is_some_and(|since| self.now.since(since) >= 1000) {
             self.disk_failed = Some(self.now);
             self.save = true;
-            self.saved_text.clear();
+            self.conf_text.invalidate();
         }
     }
 

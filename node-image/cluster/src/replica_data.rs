@@ -196,8 +196,9 @@ impl Node {
         let was_loading = self.own_offset() == 0;
         self.facts = facts;
         // CLUSTER SHARDS on other nodes shows a replica with offset 0 as loading.
-        self.has_news |=
-            self.delegates() && !self.is_primary() && was_loading != (self.own_offset() == 0);
+        if self.delegates() && !self.is_primary() && was_loading != (self.own_offset() == 0) {
+            self.news.note();
+        }
         if self.copy().is_some() && std::mem::take(&mut self.terms.has_foreign_data) {
             self.changed();
         }

@@ -108,7 +108,7 @@ pub struct Core {
     /// The Unix socket listener for clients (owner: the event loop).
     pub(crate) unix_socket: Option<unix_socket::UnixSocket>,
     /// Host names that are being looked up (owner: resolver).
-    pub(crate) lookups: resolver::Lookups,
+    pub(super) lookups: resolver::Lookups,
     /// To the bus thread; nobody listens unless in cluster mode or with a control port.
     pub to_bus: Outbox<ToBus>,
     /// To the disk thread.
@@ -137,7 +137,7 @@ pub struct Core {
     /// What INFO shows about commands and errors.
     pub observed: CommandStats,
     /// The process's score for the kernel's OOM killer (owner: oom_score).
-    pub(crate) oom_score: oom_score::OomScore,
+    pub(super) oom_score: oom_score::OomScore,
     /// The node must exit with this code. The event loop checks it at the end of each turn.
     pub exit_code: Option<u8>,
     /// Periodic tasks are suspended (DEBUG PAUSE-CRON).
@@ -153,13 +153,13 @@ pub struct Core {
     /// Answers other clients while this one's script runs too long. The event loop sets it.
     pub(crate) serve_while_busy: fn(&mut Core, ClientId),
     pub(crate) current_slot: Option<Slot>,
-    pub(crate) effects_unread: bool,
-    pub(crate) read_ahead: request::Ahead,
+    pub(super) effects_unread: bool,
+    pub(super) read_ahead: request::Ahead,
     pub(crate) executing: Option<ClientId>,
     pub(crate) pushed_to_executing: Vec<u8>,
     pub(crate) to_flush: Vec<ClientId>,
     /// The state of the write lease, including withheld replies (owner: write_lease).
-    pub(crate) leave: write_lease::LeaseState,
+    pub(super) leave: write_lease::LeaseState,
     pub(crate) durability: Durability,
     /// End of the effect log when this turn began.
     pub(crate) turn_began_at: u64,
